@@ -42,6 +42,15 @@ pub struct CompactedSegment {
     pub is_pending: bool,
 }
 
+/// The line of `millstream-truncated`: a log was cut back, and a catalogue of before may tell of more than there is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Truncation {
+    /// What lies below stayed as it was.
+    pub offset: i64,
+    /// No catalogue of before reaches further.
+    pub end_offset: i64,
+}
+
 /// `meta.properties`: whose data directory this is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
@@ -136,6 +145,17 @@ pub fn print_compacted(entries: &[CompactedSegment]) -> Vec<u8> {
         let offset_of_max = entry.offset_of_max_timestamp;
         format!("{base_offset} {next_offset} {bytes} {max_timestamp} {offset_of_max} {state}\n")
     }))
+}
+
+pub fn parse_truncations(bytes: &[u8]) -> Result<Vec<Truncation>, Damage> {
+    parse_checkpoint(bytes, |line| {
+        let [offset, end_offset] = words(line)?;
+        Some(Truncation { offset: offset.parse().ok()?, end_offset: end_offset.parse().ok()? })
+    })
+}
+
+pub fn print_truncations(entries: &[Truncation]) -> Vec<u8> {
+    print_checkpoint(entries.iter().map(|entry| format!("{} {}\n", entry.offset, entry.end_offset)))
 }
 
 const PENDING: &str = "pending";

@@ -1,6 +1,6 @@
 //! Names, versions and sizes of every file in a data directory: the one place where a format changes.
 //!
-//! All but the catalogue and the commit log are Apache Kafka's own, byte for byte.
+//! All but the catalogue, the commit log and what is called `millstream-` are Apache Kafka's own, byte for byte.
 
 use std::fmt;
 
@@ -42,6 +42,8 @@ pub const PARTITION_METADATA: &str = "partition.metadata";
 pub const COMPACTED: &str = "millstream-compacted";
 /// A line a segment.
 pub(crate) const COMPACTED_BYTES_MAX: usize = 16 << 20;
+/// Ours: how far a catalogue is believed, for the log was cut back.
+pub const TRUNCATED: &str = "millstream-truncated";
 
 /// In the data directory.
 pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";

@@ -31,14 +31,21 @@ impl LeaderEpochs {
         if self.entries.last().is_some_and(|last| last.epoch == epoch && last.start_offset <= offset) {
             return false;
         }
-        let kept = self
-            .entries
-            .iter()
-            .position(|entry| entry.epoch >= epoch || entry.start_offset >= offset)
-            .unwrap_or(self.entries.len());
+        let contradicts = |entry: &EpochStart| entry.epoch > epoch || entry.start_offset >= offset;
+        let kept = self.entries.iter().position(contradicts).unwrap_or(self.entries.len());
         self.entries.truncate(kept);
-        self.entries.push(EpochStart { epoch, start_offset: offset });
+        // Where a leader of no batch is between two of the same epoch, it goes on.
+        if self.latest() != Some(epoch) {
+            self.entries.push(EpochStart { epoch, start_offset: offset });
+        }
         true
+    }
+
+    /// From `from` up to, and without, `before` they are those of another one.
+    pub fn go_on_as(&mut self, other: &Self, from: i64, before: i64) {
+        for entry in other.entries.iter().filter(|entry| (from..before).contains(&entry.start_offset)) {
+            self.assign(entry.epoch, entry.start_offset);
+        }
     }
 
     pub fn latest(&self) -> Option<i32> {
@@ -126,6 +133,7 @@ mod tests {
         assert_eq!(starts(&epochs_of(&[(0, 0), (2, 10), (1, 20)])), [(0, 0), (1, 20)]);
         assert_eq!(starts(&epochs_of(&[(0, 0), (2, 10), (3, 5)])), [(0, 0), (3, 5)]);
         assert_eq!(starts(&epochs_of(&[(2, 10), (2, 5)])), [(2, 5)]);
+        assert_eq!(starts(&epochs_of(&[(2, 10), (4, 20), (2, 20)])), [(2, 10)], "nothing was written in 4");
     }
 
     #[test]

@@ -21,7 +21,9 @@ mod late;
 mod lookup;
 mod open;
 mod read;
+mod refused;
 mod remove;
+mod truncate;
 mod upkeep;
 mod waiting;
 
@@ -42,6 +44,7 @@ pub use self::flush::Flushed;
 use self::late::Late;
 pub use self::lookup::Timestamped;
 pub use self::read::{ReadOutcome, Slices};
+use self::refused::Refused;
 use self::remove::{Aside, Doomed, DoomedUnsynced};
 pub use self::waiting::Durable;
 use self::waiting::Waiting;
@@ -108,6 +111,8 @@ pub struct Log {
     waiting: Waiting,
     /// In the core's commit log, if it has one.
     berth: OnceCell<Box<Berth>>,
+    /// Up to here commit logs of earlier runs may have what the log has.
+    left_offset: Cell<i64>,
 }
 
 /// Never borrowed across an await.
@@ -142,6 +147,8 @@ struct State {
     swaps: u64,
     /// Being closed or deleted: work that can wait is not begun.
     is_ending: bool,
+    /// Being cut back: nor is it then.
+    is_truncating: bool,
     /// Segments that are no longer part of the log, oldest first.
     doomed: VecDeque<Doomed>,
     /// Those of them that a power cut could still shorten: until they are synced or gone, their names must not
@@ -166,11 +173,14 @@ struct Unusual {
     cuts: Vec<Cut>,
     /// Upkeep that failed and is tried again.
     late: Vec<Late>,
+    refused: Refused,
 }
 
 struct Undo {
     last_offset: i64,
     producer_id: i64,
+    /// Epoch and sequence of the batch, if it has one.
+    sequence: Option<(i16, i32)>,
     before: Option<Producer>,
 }
 

@@ -221,6 +221,15 @@ impl Producers {
         self.entries.values_mut().for_each(|producer| producer.heard_ms = now_ms);
     }
 
+    /// These are as of an earlier offset than those. What is known of them and not in the log stays: who wrote when, and which
+    /// markers can no longer be lost.
+    pub fn remember(&mut self, later: &Self) {
+        for (id, producer) in &mut self.entries {
+            producer.heard_ms = later.entries.get(id).map_or(-1, |later| later.heard_ms);
+        }
+        self.unreplicated.retain(|first_offset, _| later.unreplicated.contains_key(first_offset));
+    }
+
     /// Forgets producers that were silent for `expiry_ms` and have no transaction open.
     pub fn expire(&mut self, now_ms: i64, expiry_ms: i64) {
         self.entries.retain(|_, producer| !producer.is_expired(now_ms, expiry_ms));

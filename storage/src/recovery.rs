@@ -20,7 +20,7 @@
 //!      else in them changed. Nothing on disk could tell. So each [`Cut`] is told, and whether batches lay behind it.
 //! - A log that ends before its recovery point and is followed by nothing is not damaged: something is not there, as in a
 //!   copy of a running broker. It goes on from its end, and that is told, too.
-//! - A right checksum does not save a batch with the wrong offset, which the checksum leaves out: it is a bad one.
+//! - A right checksum does not save a batch with an offset that was there before, which the checksum leaves out: it is a bad one.
 //!
 //! Whatever is kept is flushed before the log is used: a process that was killed may have left it in flight.
 //!
@@ -40,6 +40,7 @@ pub(crate) mod scan;
 mod segments;
 mod swaps;
 mod tail;
+pub(crate) mod truncation;
 
 pub use self::cut::{Cut, Reason};
 pub use self::tail::{Verdict, judge};
@@ -91,7 +92,9 @@ pub(crate) async fn recover(
         known,
         now_ms,
         producers: Producers::default(),
+        saved_epochs: LeaderEpochs::default(),
         epochs: LeaderEpochs::default(),
+        scanned_offset: 0,
         replay_from: 0,
         segments: Vec::new(),
         is_described: known.is_some_and(|known| !known.segments.is_empty()),
@@ -128,7 +131,11 @@ struct Recovery<'a> {
     known: Option<&'a Entry>,
     now_ms: i64,
     producers: Producers,
+    saved_epochs: LeaderEpochs,
+    /// From the batches where they are read, else as they were saved.
     epochs: LeaderEpochs,
+    /// Epochs that began before are known.
+    scanned_offset: i64,
     /// Batches from here on are not yet in `producers`.
     replay_from: i64,
     segments: Vec<Segment>,
@@ -172,12 +179,12 @@ impl Recovery<'_> {
 
     async fn load_epochs(&mut self) -> Result<(), Error> {
         if let Some(known) = self.known.filter(|_| self.is_described) {
-            self.epochs = LeaderEpochs::new(known.epochs());
+            self.saved_epochs = LeaderEpochs::new(known.epochs());
             return Ok(());
         }
         let path = format!("{}/{LEADER_EPOCHS}", self.folder);
         let Some(bytes) = read_whole(self.disk, &path, TEXT_BYTES_MAX).await? else { return Ok(()) };
-        self.epochs = LeaderEpochs::new(parse_epochs(&bytes).map_err(|damage| damage.at(&path))?);
+        self.saved_epochs = LeaderEpochs::new(parse_epochs(&bytes).map_err(|damage| damage.at(&path))?);
         Ok(())
     }
 
@@ -215,7 +222,7 @@ impl Recovery<'_> {
         // A start behind the end is of a log that was longer.
         let start_offset = self.known.map_or(first, |known| known.log_start_offset.max(first));
         let start_offset = if start_offset > end_offset { first } else { start_offset };
-        self.epochs.truncate_end(end_offset);
+        self.epochs.go_on_as(&self.saved_epochs, self.scanned_offset, end_offset);
         self.epochs.truncate_start(start_offset);
         self.remove_strays(&listing.snapshots, end_offset).await?;
         // Order: names that a killed process left in flight are made durable before anything builds on them.

@@ -90,6 +90,34 @@ fn full_disk_takes_appends_back_and_heals() {
     assert!(log.append(&idempotent(2, 10), stamp(), NOW_MS).unwrap().duplicate);
 }
 
+/// An unknown producer may begin anywhere, but not with what it sent behind a batch that was refused.
+#[test]
+fn nothing_gets_ahead_of_a_producers_first_batch_that_had_no_room() {
+    let world = World::new(1);
+    let log = world.open(None);
+    world.append(&log, &batch(1, 100, 0));
+    let is_full = Rc::new(Cell::new(true));
+    log.watch_room(Rc::clone(&is_full));
+    let refused = log.append(&idempotent(0, 10), stamp(), NOW_MS);
+    assert!(matches!(refused, Err(AppendError::Storage(Error::Full))));
+    is_full.set(false);
+    let space = world.disk.space().unwrap();
+    world.disk.set_capacity(space.total_bytes - space.free_bytes);
+    for appended in [idempotent(0, 20_000), idempotent(1, 10)] {
+        log.append(&appended, stamp(), NOW_MS).unwrap();
+    }
+    world.settle(&log);
+    assert_eq!(log.end_offset(), 1, "both were taken back");
+    world.disk.set_capacity(1 << 30);
+    for ahead in [1, 2] {
+        let refused = log.append(&idempotent(ahead, 10), stamp(), NOW_MS);
+        assert!(matches!(refused, Err(AppendError::OutOfOrderSequence)), "{ahead}");
+    }
+    for sequence in [0, 1, 2] {
+        world.append(&log, &idempotent(sequence, 10));
+    }
+}
+
 #[test]
 fn no_room_for_the_first_file_is_no_fault_either() {
     for (operation, after) in

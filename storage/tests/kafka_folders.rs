@@ -26,7 +26,7 @@ use storage::checkpoint::parse_offsets;
 use storage::compaction::Task;
 use storage::data_dir::{FolderState, parse_folder_name};
 use storage::disk::memory::MemoryDisk;
-use storage::log::{Log, LogConfig, LogDir};
+use storage::log::{Log, LogConfig, LogDir, Offsets, Stamp};
 use storage::producers::Producers;
 use storage::segment::aborted_index::AbortedIndex;
 use world::{NOW_MS, World};
@@ -352,6 +352,15 @@ fn messages_from_before_batches_are_served_as_they_lie_and_go_on_with_batches() 
         world.cache.keep_nothing();
         check(&world.open(known));
     }
+    // Another replica takes in the same, and may be cut back between them.
+    let follower = World::new(1);
+    let copy = follower.open(None);
+    let keep = Stamp { leader_epoch: -1, log_append_time: None, offsets: Offsets::Keep };
+    for entry in [&compressed[..], &plain[..plain.len() / 2], &plain[plain.len() / 2..]] {
+        copy.append(entry, keep, NOW_MS).unwrap();
+    }
+    follower.executor.block_on(copy.truncate(1004)).unwrap();
+    assert_eq!((copy.end_offset(), copy.size_bytes() as usize), (1004, compressed.len() + plain.len() / 2));
     // Of each key the newest stays. What compaction writes is of today.
     let log = world.open(None);
     log.replicated_up_to(log.durable_offset());

@@ -13,6 +13,7 @@
 use bytes::Bytes;
 use protocol::crc32c::crc32c;
 use protocol::ids::Uuid;
+use protocol::records::old::entries;
 
 use crate::disk::BLOCK_BYTES;
 use crate::format::{COMMIT_LOG_MAGIC, COMMIT_LOG_VERSION, number};
@@ -28,15 +29,31 @@ pub struct Frame {
     pub bytes: Bytes,
 }
 
-/// Of one log's frames, in the order in which they were written, those that count: without what was taken back after it had
+impl Frame {
+    /// Keeps the batches that begin before `end_offset`.
+    fn cut_at(&mut self, end_offset: i64) {
+        let mut bytes = 0;
+        // What is no batch stays, for somebody to say so.
+        let goes_from_there = entries(&self.bytes).map_while(Result::ok).any(|entry| {
+            let goes = entry.batch().base_offset() >= end_offset;
+            bytes += if goes { 0 } else { entry.stored().len() };
+            goes
+        });
+        if goes_from_there {
+            self.bytes.truncate(bytes);
+        }
+    }
+}
+
+/// Of one log's frames, in the order in which they were written, what counts: without what was taken back or cut after it had
 /// been written.
 pub(crate) fn without_recalled(mut frames: Vec<Frame>) -> Vec<Frame> {
     let mut end_offset = i64::MAX;
     frames.reverse();
-    frames.retain(|frame| {
-        let counts = frame.follows < end_offset;
+    frames.retain_mut(|frame| {
+        frame.cut_at(end_offset);
         end_offset = end_offset.min(frame.follows);
-        counts && !frame.bytes.is_empty()
+        !frame.bytes.is_empty()
     });
     frames.reverse();
     frames

@@ -1,6 +1,7 @@
 //! Append: the producer's sequence is checked, the batch gets its offsets and goes into the tail buffer. All at once.
 
-use protocol::records::batch::{self, BatchError, BatchView};
+use protocol::records::batch::{self, BatchError};
+use protocol::records::old::Entry;
 
 use super::{Log, State, Undo, is_time};
 use crate::Error;
@@ -77,9 +78,16 @@ impl Log {
     /// offsets and its place in the order; it is neither durable nor visible. Follow up with
     /// [`Self::needs_flush`] and [`Self::durable`] in the same turn.
     pub fn append(&self, batch: &[u8], stamp: Stamp, now_ms: i64) -> Result<Appended, AppendError> {
-        self.accepts()?;
+        if let Err(error) = self.accepts() {
+            if error.is_full()
+                && let Ok(facts) = Facts::of_whole(batch, stamp.offsets)
+            {
+                self.state.borrow_mut().refuse(&facts.writer);
+            }
+            return Err(error.into());
+        }
         let config = self.config();
-        let mut facts = Facts::of_whole(batch)?;
+        let mut facts = Facts::of_whole(batch, stamp.offsets)?;
         let mut state = self.state.borrow_mut();
         match stamp.offsets {
             Offsets::Assign => {
@@ -94,7 +102,8 @@ impl Log {
             }
             Offsets::Keep => {}
         }
-        if facts.bytes > config.segment_bytes {
+        // What another leader took in has its place here, too.
+        if facts.bytes > config.segment_bytes && stamp.offsets == Offsets::Assign {
             return Err(AppendError::TooLarge { bytes: batch.len(), segment_bytes: config.segment_bytes });
         }
         if self.must_roll(state.active(), &facts, &config, now_ms) {
@@ -165,6 +174,7 @@ impl State {
                 CheckMarker::CoordinatorFenced => Err(AppendError::CoordinatorFenced),
             },
             Writer::Producer(batch) => match self.producers.check(batch) {
+                Check::Append if self.is_ahead(batch) => Err(AppendError::OutOfOrderSequence),
                 Check::Append => Ok(None),
                 Check::OutOfOrder => Err(AppendError::OutOfOrderSequence),
                 Check::InvalidEpoch => Err(AppendError::InvalidProducerEpoch),
@@ -201,7 +211,14 @@ impl State {
     fn put(&mut self, disk: &dyn Disk, batch: &[u8], facts: &Facts, stamp: &Stamp, now_ms: i64) {
         if let Some(producer_id) = facts.writer.producer_id() {
             let before = self.producers.get(producer_id).cloned();
-            self.undo.push_back(Undo { last_offset: facts.last_offset, producer_id, before });
+            let sequence = match &facts.writer {
+                Writer::Producer(batch) if batch.base_sequence >= 0 => {
+                    Some((batch.epoch, batch.base_sequence))
+                }
+                _ => None,
+            };
+            self.undo.push_back(Undo { last_offset: facts.last_offset, producer_id, sequence, before });
+            self.has_begun(producer_id);
         }
         let segment = self.segments.last_mut().expect("a log has a segment");
         let open = segment.open.as_mut().expect("the active segment is open");
@@ -222,12 +239,17 @@ impl State {
 }
 
 impl Facts {
-    fn of_whole(bytes: &[u8]) -> Result<Self, AppendError> {
-        let batch = BatchView::parse(bytes).map_err(|error| AppendError::NotABatch(reason(&error)))?;
-        if batch.batch_len() != bytes.len() {
+    fn of_whole(bytes: &[u8], offsets: Offsets) -> Result<Self, AppendError> {
+        let entry = Entry::parse(bytes).map_err(|error| AppendError::NotABatch(reason(&error)))?;
+        if entry.stored().len() != bytes.len() {
             return Err(AppendError::NotABatch("bytes follow it"));
         }
-        Self::of(&batch).ok_or(AppendError::NotABatch("its offsets are out of range"))
+        // Only another leader's log may hold messages of before there were batches.
+        if entry.magic() != 2 && offsets == Offsets::Assign {
+            return Err(AppendError::NotABatch("its magic is not 2"));
+        }
+        let facts = Self::of(&entry.batch()).ok_or(AppendError::NotABatch("its offsets are out of range"))?;
+        Ok(Self { bytes: u32::try_from(bytes.len()).expect("lengths are 32-bit"), ..facts })
     }
 
     fn stamp(&mut self, end_offset: i64, stamp: &Stamp) -> Result<(), AppendError> {

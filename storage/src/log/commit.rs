@@ -3,7 +3,8 @@
 
 use std::rc::{Rc, Weak};
 
-use protocol::records::batch::{BatchView, batches};
+use protocol::records::batch::BatchView;
+use protocol::records::old::entries;
 
 use super::flush::{Flushed, all};
 use super::{AppendError, Durability, Log, Offsets, Stamp, State};
@@ -46,7 +47,9 @@ impl Log {
         if !self.dir.topic_id.is_zero() && self.config().durability == Durability::Synced {
             // A log keeps the first that it was given.
             let log: Weak<Self> = Rc::downgrade(self);
-            let _ = self.berth.set(Box::new(Berth::new(commit_log, log)));
+            let berth = Berth::new(commit_log, log);
+            berth.boarded_offset.set(self.left_offset.get());
+            let _ = self.berth.set(Box::new(berth));
         }
     }
 
@@ -103,11 +106,11 @@ impl Log {
         Ok(flushed)
     }
 
-    /// What was taken back may be in the commit log. That is told where the log ends now, before others get those offsets.
-    pub(super) async fn recall(&self) -> Result<(), Error> {
+    /// What was taken back or is cut may be in a commit log. That is told where the log ends, before others get those offsets.
+    pub(super) async fn recall(&self, end_offset: i64) -> Result<(), Error> {
         let Some(berth) = self.berth.get() else { return Ok(()) };
-        let end_offset = self.durable_offset();
         if berth.boarded_offset.get() > end_offset {
+            berth.commit_log.prepare().await?;
             berth.commit_log.recall(berth, self.commit_id(), end_offset).await?;
             berth.boarded_offset.set(end_offset);
         }
@@ -119,9 +122,11 @@ impl Log {
     /// without mixing two histories is given up, and returned.
     pub async fn replay(self: &Rc<Self>, frames: Vec<Frame>, now_ms: i64) -> Result<Vec<GivenUp>, Error> {
         let mut given_up = Vec::new();
+        let is_left = !frames.is_empty();
         for frame in without_recalled(frames) {
-            for batch in batches(&frame.bytes) {
-                let batch = batch.map_err(|error| self.odd(&error.to_string()))?;
+            for entry in entries(&frame.bytes) {
+                let entry = entry.map_err(|error| self.odd(&error.to_string()))?;
+                let batch = entry.batch();
                 match self.state.borrow().judge(&frame, &batch) {
                     Ok(false) => continue,
                     Ok(true) => {}
@@ -132,7 +137,7 @@ impl Log {
                 }
                 batch.verify_crc().map_err(|error| self.odd(&error.to_string()))?;
                 let stamp = Stamp { leader_epoch: -1, log_append_time: None, offsets: Offsets::Keep };
-                self.append(batch.bytes(), stamp, now_ms).map_err(AppendError::into_storage)?;
+                self.append(entry.stored(), stamp, now_ms).map_err(AppendError::into_storage)?;
             }
         }
         let end_offset = self.end_offset();
@@ -142,6 +147,9 @@ impl Log {
         }
         // Also where appends do not wait for that: nothing else has it from now on.
         self.sync_written().await?;
+        if is_left {
+            self.left_offset.set(end_offset);
+        }
         Ok(given_up)
     }
 
@@ -175,10 +183,13 @@ impl Log {
 
 impl Guest for Log {
     fn settle(&self) -> LocalFuture<'_, Result<(), Error>> {
-        let boarded_offset = self.berth.get().map_or(0, |berth| berth.boarded_offset.get());
+        let boarded = || self.berth.get().map_or(0, |berth| berth.boarded_offset.get());
+        let boarded_offset = boarded();
         Box::pin(async move {
             let has_landed = |state: &State| {
-                boarded_offset <= state.durable_offset || state.has_remains || state.fence.is_some()
+                // It is less if the log was cut back meanwhile.
+                let has_landed = boarded_offset.min(boarded()) <= state.durable_offset;
+                has_landed || state.has_remains || state.fence.is_some()
             };
             self.waiting.until(|| has_landed(&self.state.borrow())).await;
             self.sync_written().await

@@ -76,13 +76,18 @@ impl Log {
     ) -> LocalFuture<'static, Result<Compacted, Error>> {
         let log = Rc::clone(self);
         Box::pin(async move {
+            log.waiting.until(|| !log.state.borrow().is_truncating).await;
             log.may_compact()?;
             if std::mem::replace(&mut log.state.borrow_mut().is_compacting, true) {
                 return Err(Error::Fenced("a compaction is under way".to_owned()));
             }
             let _turn = Compacting { log: &log };
             let mut compaction = Compaction { log: &log, task, means, done: Compacted::default() };
-            compaction.run().await?;
+            match compaction.run().await {
+                // Nothing is wrong: later there may be less to do.
+                Err(_) if log.state.borrow().is_truncating => {}
+                ended => ended?,
+            }
             Ok(compaction.done)
         })
     }
@@ -92,6 +97,7 @@ impl Log {
         match &state.fence {
             Some(fence) => Err(fence.clone()),
             None if state.is_ending => Err(Error::Fenced("the log is being closed".to_owned())),
+            None if state.is_truncating => Err(Error::Fenced("the log is being cut back".to_owned())),
             None => Ok(()),
         }
     }
@@ -432,6 +438,14 @@ impl Log {
         Ok(lines)
     }
 
+    /// What begins or ends beyond `offset` is cut back, and no longer what compaction has made.
+    pub(super) async fn disown_compacted(&self, offset: i64) -> Result<(), Error> {
+        let mut lines = self.read_journal().await?;
+        let count = lines.len();
+        lines.retain(|line| line.next_offset <= offset);
+        if lines.len() == count { Ok(()) } else { self.write_journal(&lines).await }
+    }
+
     async fn read_journal(&self) -> Result<Vec<CompactedSegment>, Error> {
         let path = format!("{}/{COMPACTED}", self.dir.folder());
         let Some(bytes) = read_whole(&*self.disk, &path, COMPACTED_BYTES_MAX).await? else {
@@ -505,12 +519,12 @@ impl Drop for Replacing<'_> {
 }
 
 /// While it is closed, nobody opens a sealed segment; who did before notices.
-struct Gate<'a> {
+pub(super) struct Gate<'a> {
     log: &'a Log,
 }
 
 impl<'a> Gate<'a> {
-    fn close(log: &'a Log) -> Self {
+    pub(super) fn close(log: &'a Log) -> Self {
         let mut state = log.state.borrow_mut();
         state.is_swapping = true;
         state.swaps += 1;

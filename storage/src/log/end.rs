@@ -55,7 +55,8 @@ impl Log {
         Box::pin(async move {
             log.state.borrow_mut().is_ending = true;
             log.waiting.wake_idle();
-            let is_at_rest = |state: &State| !state.is_in_upkeep && !state.is_compacting;
+            let is_at_rest =
+                |state: &State| !state.is_in_upkeep && !state.is_compacting && !state.is_truncating;
             log.waiting.until(|| is_at_rest(&log.state.borrow())).await;
             log.flush().await;
             log.waiting.until(|| !log.state.borrow().is_flushing).await;
@@ -150,7 +151,10 @@ impl Log {
             log.state.borrow_mut().is_ending = true;
             log.fence(&Error::Fenced("the log was deleted".to_owned()));
             log.state.borrow_mut().forget_unsynced();
-            let is_idle = |state: &State| !state.is_flushing && !state.is_in_upkeep && !state.is_compacting;
+            let is_idle = |state: &State| {
+                let is_working = state.is_in_upkeep || state.is_compacting || state.is_truncating;
+                !state.is_flushing && !is_working
+            };
             log.waiting.until(|| is_idle(&log.state.borrow())).await;
             let (topic, partition) = (&log.dir.topic, log.dir.partition);
             let aside = folder_name_aside(topic, partition, FolderState::Deleted, id);

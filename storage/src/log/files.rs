@@ -112,7 +112,7 @@ impl Log {
     }
 
     /// One at a time makes a file ready.
-    async fn take_turn(&self) -> Turn<'_> {
+    pub(super) async fn take_turn(&self) -> Turn<'_> {
         self.waiting.until(|| !self.state.borrow().is_preparing).await;
         self.state.borrow_mut().is_preparing = true;
         Turn { log: self }
@@ -145,7 +145,7 @@ impl Log {
         Ok(file)
     }
 
-    async fn create_folder(&self, folder: &str) -> Result<(), Error> {
+    pub(super) async fn create_folder(&self, folder: &str) -> Result<(), Error> {
         if self.state.borrow().has_folder {
             return Ok(());
         }
@@ -219,10 +219,11 @@ impl Log {
         let path = self.path(base_offset, SegmentFile::Log);
         let made = index_segment(&file, &path, base_offset, place.bytes, &self.config()).await?;
         let mut state = self.state.borrow_mut();
+        if state.swaps != swaps {
+            return Ok(());
+        }
         if !is_open {
-            if state.swaps == swaps {
-                state.readers.put(Rc::new(Reader::new(base_offset, file, &made.offsets)));
-            }
+            state.readers.put(Rc::new(Reader::new(base_offset, file, &made.offsets)));
         } else if let Some(open) = state.segment_mut(base_offset).and_then(|segment| segment.open.as_mut()) {
             // What was appended meanwhile is not in there. An index may lack entries.
             open.indexes.offsets = made.offsets;
@@ -262,7 +263,7 @@ impl Log {
 }
 
 /// The right to make a file ready.
-struct Turn<'a> {
+pub(super) struct Turn<'a> {
     log: &'a Log,
 }
 

@@ -194,7 +194,7 @@ impl Log {
                 open.room.reserved = 0;
             }
         }
-        self.recall().await?;
+        self.recall(self.durable_offset()).await?;
         self.state.borrow_mut().has_remains = false;
         Ok(())
     }
@@ -218,10 +218,17 @@ impl Log {
             self.state.borrow_mut().doomed_unsynced.retain(|doomed| doomed.base_offset != base_offset);
         }
         loop {
-            let next = self.state.borrow().first_unsynced();
+            let (next, swaps) = {
+                let state = self.state.borrow();
+                (state.first_unsynced(), state.swaps)
+            };
             let Some((base_offset, file, mark)) = next else { return Ok(()) };
             self.synced(base_offset, self.flush_file(&*file).await)?;
             let mut state = self.state.borrow_mut();
+            if state.swaps != swaps {
+                // It may have been cut back meanwhile.
+                continue;
+            }
             let Some(segment) = state.segment_mut(base_offset) else { continue };
             // A segment that was sealed meanwhile is synced anyway.
             if let Some(open) = &mut segment.open {
@@ -290,6 +297,9 @@ impl State {
         self.active_mut().roll_back();
         while self.undo.back().is_some_and(|undo| undo.last_offset >= durable_offset) {
             let undo = self.undo.pop_back().expect("just seen");
+            if let Some(first) = undo.sequence.filter(|_| undo.before.is_none()) {
+                self.refuse_first(undo.producer_id, first);
+            }
             self.producers.take_back(undo.producer_id, undo.before);
         }
         let epoch = self.epochs.latest();

@@ -121,9 +121,13 @@ impl Log {
         let aborted = match known {
             Some(aborted) => aborted,
             None => {
+                let swaps = self.state.borrow().swaps;
                 let read = read_aborted(&*self.disk, &self.dir.folder(), base_offset).await;
                 let aborted = Rc::new(read.map_err(|error| self.blame(error, from))?);
-                if let Some(segment) = self.state.borrow_mut().segment_mut(base_offset) {
+                let mut state = self.state.borrow_mut();
+                if state.swaps == swaps
+                    && let Some(segment) = state.segment_mut(base_offset)
+                {
                     segment.aborted = Some(Rc::clone(&aborted));
                 }
                 aborted

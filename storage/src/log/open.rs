@@ -1,6 +1,6 @@
 //! Open: at once where the catalogue says that all is well, by way of `recovery.rs` where it does not.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::num::NonZero;
 use std::rc::Rc;
@@ -14,7 +14,7 @@ use crate::catalogue::{self, Entry};
 use crate::disk::{Disk, LocalFuture};
 use crate::leader_epochs::LeaderEpochs;
 use crate::producers::Producers;
-use crate::recovery::{Recovered, recover};
+use crate::recovery::{Recovered, recover, truncation};
 use crate::segment::writer::{Place, Tail};
 use crate::segment::{Latest, Mark, OnDisk, Segment};
 
@@ -38,6 +38,12 @@ impl Log {
             // An entry of a topic that was deleted, and created again under its name.
             let is_ours = |known: &Entry| dir.topic_id.is_zero() || known.topic_id == dir.topic_id.0;
             let known = known.filter(is_ours);
+            let known = match known {
+                Some(known) if !known.is_clean => {
+                    Some(truncation::believable(&*disk, &dir.folder(), known).await?)
+                }
+                known => known,
+            };
             let mut state = match &known {
                 Some(known) if known.is_clean => State::from_clean(known, &config, now_ms),
                 known => {
@@ -61,6 +67,7 @@ impl Log {
                 state: RefCell::new(state),
                 waiting: Waiting::default(),
                 berth: OnceCell::new(),
+                left_offset: Cell::new(0),
             }))
         })
     }
@@ -95,6 +102,7 @@ impl State {
             is_swapping: false,
             swaps: 0,
             is_ending: false,
+            is_truncating: false,
             doomed: VecDeque::new(),
             doomed_unsynced: Vec::new(),
             aside: VecDeque::new(),
@@ -133,7 +141,7 @@ impl State {
         }
     }
 
-    fn from_recovered(recovered: Recovered) -> Self {
+    pub(super) fn from_recovered(recovered: Recovered) -> Self {
         let mut state = Self {
             segments: recovered.segments,
             start_offset: recovered.start_offset,
@@ -144,7 +152,7 @@ impl State {
             epochs_changed: true,
             has_folder: true,
             unusual: (!recovered.cuts.is_empty())
-                .then(|| Box::new(Unusual { cuts: recovered.cuts, late: Vec::new() })),
+                .then(|| Box::new(Unusual { cuts: recovered.cuts, ..Unusual::default() })),
             doomed: recovered.doomed.into_iter().map(Doomed::long_since).collect(),
             ..Self::begin(0, &LogConfig::default(), 0)
         };

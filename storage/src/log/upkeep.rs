@@ -126,7 +126,7 @@ impl Log {
         }
     }
 
-    async fn save_epochs(&self) -> Result<(), Error> {
+    pub(super) async fn save_epochs(&self) -> Result<(), Error> {
         let entries = {
             let mut state = self.state.borrow_mut();
             state.epochs_changed = false;
@@ -262,7 +262,7 @@ impl Log {
 
 impl State {
     fn next_job(&self, config: &LogConfig) -> Option<Job> {
-        if self.fence.is_some() || self.is_ending {
+        if self.fence.is_some() || self.is_ending || self.is_truncating {
             return None;
         }
         let takes_room = if self.upkeep_refused { None } else { self.next_job_that_takes_room(config) };

@@ -59,7 +59,11 @@ impl<'a> Listing<'a> {
         leftovers.extend(orphans.map(|(_, name)| name));
         for name in leftovers {
             let path = format!("{folder}/{name}");
-            disk.remove(&path).await.map_err(|error| Error::io(&path, error))?;
+            match disk.remove(&path).await {
+                // The log is in use, and somebody else was faster.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                removed => removed.map_err(|error| Error::io(&path, error))?,
+            }
         }
         let known = known.map(|known| swaps::adopt(known, &settled.compacted));
         let mut listing = Self { known, logs, indexed, snapshots, doomed: VecDeque::new() };

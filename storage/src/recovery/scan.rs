@@ -9,7 +9,7 @@ use crate::Error;
 use crate::config::LogConfig;
 use crate::disk::{Class, File};
 use crate::facts::Facts;
-use crate::format::Damage;
+use crate::format::{Damage, number};
 use crate::segment::aborted_index::AbortedIndex;
 use crate::segment::reader::{Step, Walk};
 use crate::segment::writer::Place;
@@ -26,10 +26,8 @@ pub(crate) struct Start {
 /// Which batch should come next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Expected {
-    /// One that begins with this offset.
-    Next(i64),
-    /// One that begins there or later: compaction took what was between.
-    NextAfter(i64),
+    /// One that begins with this offset or later: compaction may have taken what was between, here or at another leader.
+    From(i64),
     /// One that ends with this offset: so says the index.
     Ending(i64),
 }
@@ -46,8 +44,12 @@ pub(crate) struct Scanned {
 
 impl Start {
     pub(crate) fn at_the_beginning(base_offset: i64, config: &LogConfig) -> Self {
-        let expected = Expected::next(base_offset, config);
-        Self { position: 0, expected, latest: Latest::NONE, indexes: Indexes::new(base_offset, config) }
+        Self {
+            position: 0,
+            expected: Expected::From(base_offset),
+            latest: Latest::NONE,
+            indexes: Indexes::new(base_offset, config),
+        }
     }
 
     /// At the last batch below `offset` that the indexes know. What they say beyond is forgotten.
@@ -63,15 +65,10 @@ impl Start {
 }
 
 impl Expected {
-    pub(crate) fn next(offset: i64, config: &LogConfig) -> Self {
-        if config.is_compacted { Self::NextAfter(offset) } else { Self::Next(offset) }
-    }
-
     fn mismatch(self, batch: &Facts) -> Option<String> {
         let (first, last) = (batch.base_offset, batch.last_offset);
         match self {
-            Self::Next(offset) if first != offset => Some(format!("offset {first} where {offset} belongs")),
-            Self::NextAfter(offset) if first < offset => Some(format!("offset {first} after {offset}")),
+            Self::From(offset) if first < offset => Some(format!("offset {first} after {offset}")),
             Self::Ending(offset) if last != offset => {
                 Some(format!("last offset {last} where {offset} was indexed"))
             }
@@ -82,7 +79,7 @@ impl Expected {
     /// The offset that is surely passed when the scan stops before any batch.
     fn offset(self, base_offset: i64) -> i64 {
         match self {
-            Self::Next(offset) | Self::NextAfter(offset) => offset,
+            Self::From(offset) => offset,
             Self::Ending(_) => base_offset,
         }
     }
@@ -94,7 +91,6 @@ pub(crate) async fn scan(
     base_offset: i64,
     start: Start,
     stop: u32,
-    config: &LogConfig,
     mut each: impl FnMut(&Facts, &mut AbortedIndex),
 ) -> io::Result<Scanned> {
     let Start { position, mut expected, latest, indexes } = start;
@@ -120,7 +116,7 @@ pub(crate) async fn scan(
         scanned.latest.see(&batch);
         scanned.indexes.see(&batch, position, scanned.latest);
         scanned.end = Place { position: position + batch.bytes, offset: batch.last_offset + 1 };
-        expected = Expected::next(scanned.end.offset, config);
+        expected = Expected::From(scanned.end.offset);
         each(&batch, &mut scanned.indexes.aborted);
     }
 }
@@ -145,11 +141,8 @@ pub(crate) async fn index_segment(
     bytes: u32,
     config: &LogConfig,
 ) -> Result<Indexes, Error> {
-    // Whether offsets are missing between batches is not asked here: they may once have been compacted.
-    let expected = Expected::NextAfter(base_offset);
-    let start = Start { expected, ..Start::at_the_beginning(base_offset, config) };
-    let lenient = LogConfig { is_compacted: true, ..config.clone() };
-    let scanned = scan(Rc::clone(file), base_offset, start, bytes, &lenient, |_, _| {}).await;
+    let start = Start::at_the_beginning(base_offset, config);
+    let scanned = scan(Rc::clone(file), base_offset, start, bytes, |_, _| {}).await;
     let scanned = scanned.map_err(|error| Error::io(path, error))?;
     match scanned.stop {
         None => Ok(scanned.indexes),
@@ -166,11 +159,10 @@ pub(crate) async fn complete_indexes(
     indexes: Indexes,
     config: &LogConfig,
 ) -> Result<Indexes, Error> {
-    let lenient = LogConfig { is_compacted: true, ..config.clone() };
     if let Some(start) =
         Start::in_the_index(indexes, gap.offset).filter(|start| start.position < gap.position)
     {
-        let scanned = scan(Rc::clone(file), base_offset, start, gap.position, &lenient, |_, _| {}).await;
+        let scanned = scan(Rc::clone(file), base_offset, start, gap.position, |_, _| {}).await;
         let scanned = scanned.map_err(|error| Error::io(path, error))?;
         if scanned.stop.is_none() {
             return Ok(scanned.indexes);
@@ -179,12 +171,21 @@ pub(crate) async fn complete_indexes(
     index_segment(file, path, base_offset, gap.position, config).await
 }
 
+/// First offset and leader epoch of the batch at a position; -1 if it has no epoch.
+pub(crate) async fn leader_epoch(file: &dyn File, path: &str, position: u32) -> Result<(i64, i32), Error> {
+    let read = file.read_at(u64::from(position), HEADER_BYTES, Class::Background).await;
+    let bytes = read.map_err(|error| Error::io(path, error))?;
+    if bytes.get(MAGIC_AT) != Some(&2) {
+        return Ok((0, -1));
+    }
+    Ok((i64::from_be_bytes(number(&bytes, 0)), i32::from_be_bytes(number(&bytes, 12))))
+}
+
 /// The largest timestamp of a segment's first batch; -1 if there is none.
 pub(crate) async fn first_timestamp(file: &dyn File, path: &str) -> Result<i64, Error> {
     let bytes =
         file.read_at(0, HEADER_BYTES, Class::Background).await.map_err(|error| Error::io(path, error))?;
     // Only a hint for when to roll: a damaged header is found by whoever reads the batch.
-    const MAGIC_AT: usize = 16;
     let at = match bytes.get(MAGIC_AT) {
         Some(0) => return Ok(NO_TIMESTAMP),
         Some(1) => 18,
@@ -193,3 +194,5 @@ pub(crate) async fn first_timestamp(file: &dyn File, path: &str) -> Result<i64, 
     let field = bytes.get(at..at + 8);
     Ok(field.map_or(NO_TIMESTAMP, |field| i64::from_be_bytes(field.try_into().expect("eight bytes"))))
 }
+
+const MAGIC_AT: usize = 16;

@@ -8,13 +8,13 @@ use protocol::records::batch::HEADER_BYTES;
 use super::Recovery;
 use super::cut::{Cut, Reason};
 use super::listing::Listing;
-use super::scan::{Expected, Scanned, Start, first_timestamp, scan};
+use super::scan::{Expected, Scanned, Start, first_timestamp, leader_epoch, scan};
 use super::tail::{Verdict, is_cut_short, judge};
 use crate::Error;
 use crate::catalogue;
 use crate::disk::{BLOCK_BYTES, Class, File, Mode, Sync};
 use crate::format::{Damage, SEGMENT_BYTES_MAX, SegmentFile};
-use crate::log::{LogConfig, read_aborted, read_indexes};
+use crate::log::{read_aborted, read_indexes};
 use crate::segment::reader::SCAN_BYTES;
 use crate::segment::writer::{FLIGHT_BYTES_MAX, Place, Tail};
 use crate::segment::{Indexes, Latest, Mark, OnDisk, Segment};
@@ -60,6 +60,8 @@ impl Recovery<'_> {
 
     pub(super) async fn read_segments(&mut self, listing: &Listing<'_>) -> Result<(), Error> {
         self.segments.clear();
+        self.epochs.clear();
+        self.scanned_offset = 0;
         let nexts = listing.logs.keys().skip(1).copied().map(Some).chain([None]);
         for ((base_offset, len), next) in listing.logs.iter().zip(nexts) {
             let found = Found { base_offset: *base_offset, len: *len, next };
@@ -114,7 +116,7 @@ impl Recovery<'_> {
         let snapshot = is_known.then(|| self.producers.to_snapshot());
         let (scanned, indexed) = self.scan(&file, &path, found, len).await?;
         match found.next {
-            Some(next) => self.check_end(&*file, &path, &scanned, found, next).await?,
+            Some(next) => self.check_end(&*file, &path, &scanned, next).await?,
             None => {
                 let cut = self.judge_end(&file, &path, &scanned, len).await?;
                 // Read once more with older producers, it ends in the same place.
@@ -193,7 +195,7 @@ impl Recovery<'_> {
             check_length(found, last.bytes, path)?;
             let latest = Latest { timestamp: last.max_timestamp, offset: last.offset_of_max_timestamp };
             let indexes = self.known_indexes(found.base_offset, last.next_offset).await?;
-            let expected = Expected::next(last.next_offset, &self.rules(found));
+            let expected = Expected::From(last.next_offset);
             let start = Start { position: last.bytes, expected, latest, indexes };
             return Ok((self.scan_from(file, path, found, len, start).await?, None));
         }
@@ -201,7 +203,9 @@ impl Recovery<'_> {
         let indexes = read_indexes(self.disk, &self.folder, found.base_offset, self.config).await?;
         let indexed = indexes.as_ref().map(|indexes| indexes.offsets.len());
         let start = indexes.and_then(|indexes| Start::in_the_index(indexes, offset));
-        if let Some(mut start) = start.filter(|start| start.position < len) {
+        if let Some(mut start) = start.filter(|start| start.position < len)
+            && self.knows_epoch_at(&**file, path, start.position).await?
+        {
             start.indexes.aborted.truncate(self.replay_from);
             let begun = start.position;
             let scanned = self.scan_from(file, path, found, len, start).await?;
@@ -210,10 +214,16 @@ impl Recovery<'_> {
             }
             // The index does not fit the content; the content counts.
         }
-        let mut start = Start::at_the_beginning(found.base_offset, &self.rules(found));
+        let mut start = Start::at_the_beginning(found.base_offset, self.config);
         start.indexes.aborted = read_aborted(self.disk, &self.folder, found.base_offset).await?;
         start.indexes.aborted.truncate(self.replay_from);
         Ok((self.scan_from(file, path, found, len, start).await?, None))
+    }
+
+    /// Whether it is known where the epoch of this batch began. If not, that is in what an index would pass over.
+    async fn knows_epoch_at(&self, file: &dyn File, path: &str, position: u32) -> Result<bool, Error> {
+        let (offset, epoch) = leader_epoch(file, path, position).await?;
+        Ok(epoch < 0 || self.saved_epochs.epoch_at(offset) == Some(epoch))
     }
 
     async fn scan_from(
@@ -224,18 +234,27 @@ impl Recovery<'_> {
         len: u32,
         start: Start,
     ) -> Result<Scanned, Error> {
-        let rules = self.rules(found);
         let (producers, epochs, replay_from) = (&mut self.producers, &mut self.epochs, self.replay_from);
-        let scanned = scan(Rc::clone(file), found.base_offset, start, len, &rules, |batch, aborted| {
+        let (saved_epochs, scanned_offset) = (&self.saved_epochs, self.scanned_offset);
+        let mut is_first = true;
+        let scanned = scan(Rc::clone(file), found.base_offset, start, len, |batch, aborted| {
             if batch.base_offset >= replay_from {
                 batch.apply(producers, aborted);
+            }
+            if std::mem::take(&mut is_first) {
+                // Not further: what was saved may be of a log that had more, and lost it again.
+                epochs.go_on_as(saved_epochs, scanned_offset, batch.base_offset);
             }
             // Messages of before there were epochs have none.
             if batch.leader_epoch >= 0 && epochs.latest().is_none_or(|latest| latest < batch.leader_epoch) {
                 epochs.assign(batch.leader_epoch, batch.base_offset);
             }
         });
-        scanned.await.map_err(|error| Error::io(path, error))
+        let scanned = scanned.await.map_err(|error| Error::io(path, error))?;
+        if !is_first {
+            self.scanned_offset = scanned.end.offset;
+        }
+        Ok(scanned)
     }
 
     /// Everything of this segment below the offset is known to be good. Where nobody says how far, that is all but the last.
@@ -245,19 +264,12 @@ impl Recovery<'_> {
         if is_below { i64::MAX } else { recovery_offset }
     }
 
-    /// Where nobody says that all batches are here, some may have been compacted.
-    fn rules(&self, found: Found) -> LogConfig {
-        let is_compacted = self.config.is_compacted || (found.next.is_some() && self.described().is_empty());
-        LogConfig { is_compacted, ..self.config.clone() }
-    }
-
     /// A segment that another one follows was durable to its last byte.
     async fn check_end(
         &self,
         file: &dyn File,
         path: &str,
         scanned: &Scanned,
-        found: Found,
         next: i64,
     ) -> Result<(), Error> {
         let end = scanned.end;
@@ -266,7 +278,8 @@ impl Recovery<'_> {
         {
             return Err(Damage::new(end.position as usize, stop.clone()).at(path));
         }
-        let is_gap = next > end.offset && !self.rules(found).is_compacted;
+        // Where nobody says that all batches are here, some may have been compacted.
+        let is_gap = next > end.offset && !self.config.is_compacted && !self.described().is_empty();
         let is_jump = next.saturating_sub(end.offset) > i64::from(i32::MAX);
         if next < end.offset || (is_gap && !is_jump) {
             let found = format!("it ends with offset {} and the next segment begins with {next}", end.offset);

@@ -24,9 +24,19 @@ struct Appended {
     transaction: Option<(i64, i64)>,
 }
 
+/// What was known when the log ended there.
+#[derive(Clone)]
+struct Then {
+    end: i64,
+    outcomes: BTreeMap<(i64, i64), Option<bool>>,
+    producers: BTreeMap<i64, (i32, Option<(i64, i64)>)>,
+}
+
 #[derive(Default)]
 struct Model {
     records: Vec<Appended>,
+    /// After each append.
+    history: Vec<Then>,
     /// By the transaction's first offset and producer; None: open.
     outcomes: BTreeMap<(i64, i64), Option<bool>>,
     /// By producer: next sequence, open transaction.
@@ -34,6 +44,16 @@ struct Model {
     start: i64,
     /// A catalogue may tell of any start that there once was.
     start_max: i64,
+}
+
+impl Model {
+    fn truncate(&mut self, end: i64) {
+        self.records.retain(|one| one.record.offset < end);
+        self.history.retain(|then| then.end <= end);
+        let last = self.history.last();
+        self.outcomes = last.map(|then| then.outcomes.clone()).unwrap_or_default();
+        self.producers = last.map(|then| then.producers.clone()).unwrap_or_default();
+    }
 }
 
 pub(crate) struct Run {
@@ -44,6 +64,8 @@ pub(crate) struct Run {
     model: Model,
     checkpoints: Vec<Entry>,
     first_dirty: i64,
+    /// The log's end when it was last compacted. What counted then was replicated up to there, and stays.
+    compacted_end: i64,
     now_ms: i64,
     delete_retention_ms: i64,
     keys: u64,
@@ -71,6 +93,7 @@ impl Run {
             model: Model::default(),
             checkpoints: Vec::new(),
             first_dirty: 0,
+            compacted_end: 0,
             now_ms: NOW_MS,
             delete_retention_ms,
             keys,
@@ -118,6 +141,7 @@ impl Run {
             91 => self.close(),
             92..94 => self.move_start(),
             94 => self.fail_while_compacting(),
+            95..97 => self.cut_back(),
             _ => {
                 let known = self.any_checkpoint();
                 self.crash(known);
@@ -176,6 +200,13 @@ impl Run {
             let record = Kept { offset, timestamp: timestamp + at as i64, key, value };
             self.model.records.push(Appended { record, transaction });
         }
+        self.remember();
+    }
+
+    fn remember(&mut self) {
+        let Model { outcomes, producers, .. } = &self.model;
+        let (outcomes, producers) = (outcomes.clone(), producers.clone());
+        self.model.history.push(Then { end: self.log.end_offset(), outcomes, producers });
     }
 
     fn end_a_transaction(&mut self) {
@@ -195,6 +226,7 @@ impl Run {
         let transaction = self.model.producers.get_mut(&producer_id).unwrap().1.take().unwrap();
         self.model.outcomes.insert(transaction, Some(commit));
         self.log.replicated_up_to(self.log.durable_offset());
+        self.remember();
     }
 
     fn end_all_transactions(&mut self) {
@@ -217,6 +249,7 @@ impl Run {
     fn task(&mut self) -> Task {
         let facts = self.log.compaction_facts();
         let min_lag_ms = if self.random.one_in(4) { 100 } else { 0 };
+        self.compacted_end = self.log.end_offset();
         Task {
             cleanable: Cleanable::of(&facts, self.first_dirty, min_lag_ms, self.now_ms),
             delete_retention_ms: self.delete_retention_ms,
@@ -300,6 +333,11 @@ impl Run {
     }
 
     fn crash(&mut self, known: Option<Entry>) {
+        self.crash_with(known);
+        self.take_over();
+    }
+
+    fn crash_with(&mut self, known: Option<Entry>) {
         self.world.executor.kill();
         let seed = self.random.any();
         let loses_power = !self.random.one_in(3);
@@ -318,7 +356,6 @@ impl Run {
         let opened = self.world.executor.block_on(self.opening(known.clone()));
         self.log = opened.unwrap_or_else(|error| panic!("{error}; known: {known:?}"));
         self.log.replicated_up_to(self.log.durable_offset());
-        self.take_over();
     }
 
     fn opening(&self, known: Option<Entry>) -> storage::disk::LocalFuture<'static, Result<Rc<Log>, Error>> {
@@ -331,6 +368,46 @@ impl Run {
         let entry = self.world.executor.block_on(self.log.close()).unwrap();
         self.log = self.world.open(Some(entry));
         self.take_over();
+    }
+
+    /// Another leader has less, or nothing of it; perhaps with a crash before that is done.
+    fn cut_back(&mut self) {
+        let begins_anew = self.random.one_in(5);
+        if begins_anew && self.random.one_in(2) {
+            self.spawn_compaction();
+            let steps = self.random.below(300);
+            self.world.executor.run_for(steps);
+        }
+        let (from, end) = (self.compacted_end.max(self.log.start_offset()), self.log.end_offset());
+        let offset = from + self.random.below((end - from) as u64 + 1) as i64;
+        let cutting = if begins_anew { self.log.restart_at(offset) } else { self.log.truncate(offset) };
+        self.world.executor.spawn(async move { cutting.await.unwrap() });
+        let crashes = self.random.one_in(2);
+        if crashes {
+            let steps = self.random.below(400);
+            self.world.executor.run_for(steps);
+            let known = self.any_checkpoint();
+            self.crash_with(known);
+        } else {
+            self.world.executor.run();
+        }
+        if crashes && begins_anew {
+            // What was replicated goes, too, so that what is left says nothing.
+            self.check_batches();
+            self.world.executor.block_on(self.log.restart_at(offset)).unwrap();
+        }
+        let (start, end) = (self.log.start_offset(), self.log.end_offset());
+        if begins_anew {
+            assert_eq!((start, end), (offset, offset));
+            self.model = Model { start, start_max: start, ..Model::default() };
+            self.compacted_end = 0;
+        } else {
+            assert!(crashes || end <= offset);
+            self.model.truncate(end);
+        }
+        self.first_dirty = self.first_dirty.min(end);
+        self.take_over();
+        self.check();
     }
 
     fn move_start(&mut self) {
@@ -374,7 +451,9 @@ impl Run {
         let found: BTreeSet<i64> = all.iter().map(|record| record.offset).collect();
         let (start, first_dirty) = (self.model.start, self.first_dirty);
         let dirty = by_offset.range(first_dirty.max(start)..).map(|(offset, _)| offset);
-        let stable = self.log.compaction_facts().segments.last().unwrap().base_offset;
+        let active = self.log.compaction_facts().segments.last().unwrap().base_offset;
+        // The log may have been cut back into what was compacted.
+        let stable = active.max(self.compacted_end);
         for offset in dirty.filter(|offset| **offset >= stable) {
             assert!(found.contains(offset), "{offset} lies in the active segment");
         }
@@ -416,6 +495,10 @@ impl Run {
                 (None, _) => {}
             }
         }
+        // Of what was deleted and came back after a crash the newest may be gone already.
+        let counts = |kept: &&Kept| kept.offset >= self.model.start_max;
+        found.retain(|_, kept| counts(kept));
+        expected.retain(|_, kept| counts(kept));
         assert_eq!(found, expected);
         if self.delete_retention_ms == 1 << 40 {
             self.check_tombstones(&committed, stable);

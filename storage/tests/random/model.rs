@@ -24,7 +24,9 @@ pub(crate) struct Sent {
 
 #[derive(Default)]
 pub(crate) struct Model {
-    /// All there ever was and still counts, from offset 0 on, without gaps.
+    /// Where the log began, the last time that it did.
+    pub(crate) origin: i64,
+    /// All there ever was since and still counts, without gaps.
     pub(crate) batches: Vec<Batch>,
     /// Everything below was acknowledged, or seen by a reader.
     pub(crate) acked: i64,
@@ -35,7 +37,7 @@ pub(crate) struct Model {
 
 impl Model {
     pub(crate) fn end(&self) -> i64 {
-        self.batches.last().map_or(0, |batch| batch.next_offset)
+        self.batches.last().map_or(self.origin, |batch| batch.next_offset)
     }
 
     /// The log took back what it had no room for.
@@ -46,6 +48,24 @@ impl Model {
             self.lost.push(batch);
         }
         assert_eq!(self.end(), end);
+    }
+
+    /// The records from `offset` on have never been, nor has what was taken back before.
+    pub(crate) fn truncate(&mut self, offset: i64) {
+        self.batches.retain(|batch| batch.next_offset <= offset);
+        self.lost.clear();
+        self.start = self.start.min(self.end());
+        self.acked = self.end();
+    }
+
+    /// Where the last batch ends that has no offset from `offset` on.
+    pub(crate) fn end_before(&self, offset: i64) -> i64 {
+        let kept = self.batches.iter().take_while(|batch| batch.next_offset <= offset);
+        kept.last().map_or(self.origin, |batch| batch.next_offset)
+    }
+
+    pub(crate) fn restart_at(&mut self, offset: i64) {
+        *self = Self { origin: offset, start: offset, acked: offset, ..Self::default() };
     }
 
     /// What a log holds that was just recovered; `found` begins at its start.
@@ -61,7 +81,7 @@ impl Model {
         );
         let below = self.batches.partition_point(|batch| batch.next_offset <= start);
         let mut batches: Vec<Batch> = self.batches[..below].to_vec();
-        let mut next = batches.last().map_or(0, |batch| batch.next_offset);
+        let mut next = batches.last().map_or(self.origin, |batch| batch.next_offset);
         for (base_offset, bytes) in found {
             assert_eq!(*base_offset, next, "a gap");
             let candidates = known.get(base_offset).map_or(&[][..], |known| known);

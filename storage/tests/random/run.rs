@@ -1,22 +1,25 @@
 //! One run: a log, its model, and a seed that says what happens next.
 #![allow(clippy::unwrap_used, reason = "part of tests")]
 
+#[path = "cutting.rs"]
+mod cutting;
+
 use std::cell::RefCell;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use protocol::records::batch::BatchHeader;
+use protocol::records::batch::{BatchHeader, BatchView};
 use storage::Error;
 use storage::cache::TailCache;
 use storage::catalogue::Entry;
 use storage::commit_log::{CommitLog, Left, parse_file_name};
 use storage::disk::Disk;
 use storage::disk::memory::{ENOSPC, Fault, Operation, Random};
-use storage::log::{AppendError, Durability, Log, LogConfig, ReadOutcome, Slices};
+use storage::log::{AppendError, Durability, Log, LogConfig, Offsets, ReadOutcome, Slices, Stamp};
 use storage::retention::Limits;
 
 use super::model::{Batch, Model, Sent};
-use super::world::{NOW_MS, World, base_offset, dir, of_producer, split, stamp, stamped};
+use super::world::{NOW_MS, World, base_offset, dir, of_producer, split, stamp};
 
 type Ended = (i64, Result<(), Error>);
 
@@ -38,6 +41,12 @@ pub(crate) struct Run {
     commit_log_bytes: u64,
     commit_log: Option<Rc<CommitLog>>,
     commit_logs: u64,
+    /// Of the leader that appends.
+    epoch: i32,
+    /// How far the log had come when it was cut back.
+    cut_end: i64,
+    /// The highest start since it began.
+    start_max: i64,
 }
 
 const ROOMY: u64 = 1 << 30;
@@ -72,6 +81,9 @@ impl Run {
             commit_log_bytes,
             commit_log: None,
             commit_logs: 0,
+            epoch: 5,
+            cut_end: -1,
+            start_max: 0,
         };
         run.use_commit_log();
         run
@@ -117,7 +129,8 @@ impl Run {
             0..30 => self.append_plain(),
             30..48 => self.append_idempotent(),
             48..52 => self.retry(),
-            52..70 => self.run_a_while(),
+            52..67 => self.run_a_while(),
+            67..70 => self.cut_back(),
             70..78 => self.read_somewhere(),
             78..80 => self.look_up_a_time(),
             80 => self.expire(),
@@ -193,7 +206,14 @@ impl Run {
 
     fn append(&mut self, batch: &[u8], count: usize, producer: Option<Sent>) {
         self.collect();
-        let appended = match self.log.append(batch, stamp(), NOW_MS) {
+        let mut bytes = batch.to_vec();
+        protocol::records::batch::stamp(&mut bytes, self.model.end(), self.epoch, None);
+        // It comes from another leader, or this log is the leader's.
+        let appended = match self.random.one_in(4) && self.log.end_offset() == self.model.end() {
+            true => self.log.append(&bytes, Stamp { offsets: Offsets::Keep, ..stamp() }, NOW_MS),
+            false => self.log.append(batch, Stamp { leader_epoch: self.epoch, ..stamp() }, NOW_MS),
+        };
+        let appended = match appended {
             Ok(appended) => appended,
             Err(AppendError::Storage(Error::Fenced(_))) if self.log.fenced().is_some() => return,
             Err(error) => panic!("{error}"),
@@ -201,7 +221,6 @@ impl Run {
         assert!(!appended.duplicate);
         let (base_offset, next_offset) = (appended.base_offset, appended.last_offset + 1);
         assert_eq!((base_offset, next_offset), (self.model.end(), self.model.end() + count as i64));
-        let bytes = stamped(batch, base_offset);
         let timestamp = self.clock;
         self.model.batches.push(Batch { base_offset, next_offset, bytes, timestamp, producer });
         self.wait_for(next_offset);
@@ -278,6 +297,7 @@ impl Run {
 
     /// Takes note of what was acknowledged and what was taken back.
     fn collect(&mut self) {
+        self.start_max = self.start_max.max(self.log.start_offset());
         let end = self.log.end_offset();
         for (next_offset, result) in self.ended.take() {
             match result {
@@ -286,7 +306,7 @@ impl Run {
                     self.model.acked = self.model.acked.max(next_offset);
                 }
                 Err(Error::Full) => assert!(self.has_fault, "there was room"),
-                Err(Error::Fenced(_)) => assert!(self.log.fenced().is_some()),
+                Err(Error::Fenced(why)) => assert!(self.log.fenced().is_some() || why.contains("cut back")),
                 Err(error) => panic!("{error}"),
             }
         }
@@ -421,6 +441,10 @@ impl Run {
         self.collect();
     }
 
+    fn bounds(&self) -> (i64, i64) {
+        (self.log.start_offset(), self.log.end_offset())
+    }
+
     fn take_checkpoint(&mut self) {
         self.checkpoints.push(self.log.checkpoint());
     }
@@ -477,6 +501,10 @@ impl Run {
         self.collect();
         self.model.acked = self.model.acked.max(self.log.durable_offset());
         self.crash(loses_power);
+        self.open_again(None);
+    }
+
+    fn open_again(&mut self, anew: Option<i64>) {
         while self.random.one_in(4) {
             let known = self.any_checkpoint();
             let opening = self.opening(known);
@@ -494,6 +522,10 @@ impl Run {
         let known = self.any_checkpoint();
         let opened = self.world.executor.block_on(self.opening(known.clone()));
         self.log = opened.unwrap_or_else(|error| panic!("{error}; known: {known:?}"));
+        if let Some(offset) = anew.filter(|offset| (*offset, *offset) == self.bounds()) {
+            self.model.restart_at(offset);
+            self.start_max = offset;
+        }
         self.take_over();
         self.use_commit_log();
     }
@@ -532,6 +564,11 @@ impl Run {
         assert_eq!(self.log.durable_offset(), end);
         let found = self.all_batches().unwrap();
         self.model.adopt(start, &found, end);
+        self.check_what_follows_from_batches();
+    }
+
+    fn check_what_follows_from_batches(&mut self) {
+        let start = self.model.start;
         // Whose batches are all below the start may be forgotten.
         let model = &self.model;
         let is_known = |id: &i64| model.last_of(*id).is_none_or(|last| last.base_offset >= start);
@@ -544,6 +581,12 @@ impl Run {
             let Some(last) = self.model.last_of(id) else { continue };
             let again = self.log.append(&last.bytes, stamp(), NOW_MS).unwrap();
             assert!(again.duplicate && again.base_offset == last.base_offset, "{again:?}, {last:?}");
+        }
+        // What was deleted and comes back has no epoch.
+        self.start_max = self.start_max.max(start);
+        for batch in self.model.batches.iter().filter(|batch| batch.base_offset >= self.start_max) {
+            let epoch = BatchView::parse(&batch.bytes).unwrap().leader_epoch();
+            assert_eq!(self.log.epoch_at(batch.base_offset), Some(epoch), "at {}", batch.base_offset);
         }
     }
 
@@ -605,6 +648,10 @@ impl Run {
     fn damage_below_the_recovery_point(&mut self) {
         self.reopen(true);
         self.settle();
+        if self.log.end_offset() <= self.cut_end {
+            // Nothing vouches for what lies there.
+            return;
+        }
         let known = self.log.checkpoint();
         let Some(segment) =
             known.segments.get(self.random.below(known.segments.len() as u64) as usize).copied()

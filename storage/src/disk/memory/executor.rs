@@ -102,6 +102,11 @@ impl Executor {
         }
     }
 
+    /// No task can go on now.
+    pub fn is_idle(&self) -> bool {
+        self.ready().is_empty()
+    }
+
     /// Tasks that have not finished.
     pub fn waiting(&self) -> usize {
         self.tasks.parked.borrow().len()

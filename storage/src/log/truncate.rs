@@ -1,0 +1,276 @@
+//! Truncate: a replica that follows another leader gives up what that one does not have.
+//!
+//! Files are cut newest first, so that a crash at any step leaves a log without a hole. Then the log is read again as after a
+//! crash: so nothing in memory tells of what is gone. Before all that, whoever else knows of it is told: catalogues by a note
+//! (`recovery/truncation.rs`), and the commit log.
+
+use std::cell::Cell;
+use std::cmp::Reverse;
+use std::future::Future;
+use std::io;
+use std::rc::Rc;
+
+use super::compact::Gate;
+use super::read::Checked;
+use super::{Log, State};
+use crate::Error;
+use crate::catalogue::Entry;
+use crate::checkpoint::Truncation;
+use crate::disk::{LocalFuture, Mode};
+use crate::format::{Damage, Fate, LEADER_EPOCHS, SegmentFile, parse_segment_file_name};
+use crate::recovery::{Recovered, recover, truncation};
+
+/// Where a log is cut.
+struct Border {
+    /// Base offset of the segment.
+    segment: i64,
+    position: u32,
+    /// Nothing below it goes, and nothing between it and the border is there.
+    offset: i64,
+}
+
+impl Log {
+    /// Kafka's `truncateTo`: every batch that has an offset from `offset` on goes, whole, and all that was known of it. The log
+    /// then ends at `offset`, or where the last batch that stays ends. Below the log's start this is [`Self::restart_at`].
+    ///
+    /// What is gone never comes back once this has returned Ok; nobody may append before. After an error it may be called
+    /// again, unless the log is fenced.
+    pub fn truncate(self: &Rc<Self>, offset: i64) -> LocalFuture<'static, Result<(), Error>> {
+        let log = Rc::clone(self);
+        Box::pin(async move {
+            if offset < log.start_offset() {
+                return log.restart_at(offset).await;
+            }
+            let turn = log.begin_truncating(offset).await?;
+            if offset < log.end_offset() {
+                let border = log.border(offset).await?;
+                log.disown(border.offset).await?;
+                turn.cut(log.cut_files(&border)).await?;
+            }
+            log.cut_epochs().await
+        })
+    }
+
+    /// Kafka's `truncateFullyAndStartAt`: all records go, and the log begins at `offset`, wherever it was. Otherwise as
+    /// [`Self::truncate`].
+    pub fn restart_at(self: &Rc<Self>, offset: i64) -> LocalFuture<'static, Result<(), Error>> {
+        let log = Rc::clone(self);
+        Box::pin(async move {
+            if offset < 0 {
+                let (start, end) = (log.start_offset(), log.end_offset());
+                return Err(Error::OutOfRange { offset, start, end });
+            }
+            let turn = log.begin_truncating(i64::MIN).await?;
+            let first = log.first_file(offset).await?;
+            log.disown(first.min(offset)).await?;
+            turn.cut(log.replace_files(first, offset)).await?;
+            log.state.borrow_mut().epochs.clear();
+            log.cut_epochs().await
+        })
+    }
+
+    /// Ends what is under way, and makes everything durable in the log's own files. Who waits for something appended beyond
+    /// `offset` hears that it goes.
+    async fn begin_truncating(self: &Rc<Self>, offset: i64) -> Result<Truncating<'_>, Error> {
+        self.waiting.until(|| !self.state.borrow().is_truncating).await;
+        if self.state.borrow().is_ending {
+            return Err(Error::Fenced("the log is being closed".to_owned()));
+        }
+        let turn = Truncating::begin(self);
+        self.waiting.fail(offset, false, &Error::Fenced("the log is cut back".to_owned()));
+        let is_idle = |state: &State| !state.is_flushing && !state.is_in_upkeep && !state.is_compacting;
+        self.waiting.until(|| is_idle(&self.state.borrow())).await;
+        self.flush().await;
+        self.clear_remains().await?;
+        self.sync_written().await?;
+        self.fenced().map_or(Ok(turn), Err)
+    }
+
+    /// Where the first batch begins that has an offset from `offset` on, or the segment ends in which it would be.
+    async fn border(&self, offset: i64) -> Result<Border, Error> {
+        let place = self.place_of(offset)?.expect("an offset within the log");
+        let segment = place.base_offset;
+        let path = self.path(segment, SegmentFile::Log);
+        let mut walk = self.walk_to(place, offset, |_| SEARCH_BYTES).await?;
+        let mut checked = Checked { path: &path, expected: segment, next: place.next };
+        loop {
+            let expected = checked.expected;
+            let step = walk.next().await.map_err(|error| Error::io(&path, error))?;
+            match checked.batch(step)? {
+                Some((_, batch)) if batch.last_offset < offset => {}
+                Some((position, _)) => return Ok(Border { segment, position, offset: expected }),
+                None => return Ok(Border { segment, position: place.bytes, offset: expected }),
+            }
+        }
+    }
+
+    /// Neither a catalogue nor a commit log brings back what the log has from `offset` on. All of it is in its own files: if it
+    /// is not cut after all, nothing is lost.
+    async fn disown(&self, offset: i64) -> Result<(), Error> {
+        let truncation = Truncation { offset, end_offset: self.end_offset() };
+        truncation::note(&*self.disk, &self.dir.folder(), truncation).await?;
+        self.disown_compacted(offset).await?;
+        self.recall(offset).await
+    }
+
+    async fn cut_files(&self, border: &Border) -> Result<(), Error> {
+        let lasts = |file| matches!(file, SegmentFile::Log | SegmentFile::Snapshot);
+        let stays = |base_offset, file| {
+            base_offset < border.segment || (base_offset == border.segment && lasts(file))
+        };
+        self.remove_all_but(stays).await?;
+        self.cut_log(border.segment, border.position).await
+    }
+
+    /// The oldest segment with a file. If there is none, one is made that begins at `offset`.
+    async fn first_file(&self, offset: i64) -> Result<i64, Error> {
+        let folder = self.dir.folder();
+        self.create_folder(&folder).await?;
+        let files = self.files().await?;
+        if let Some((first, _)) = files.iter().rfind(|(_, file)| *file == SegmentFile::Log) {
+            return Ok(*first);
+        }
+        let path = self.path(offset, SegmentFile::Log);
+        self.disk.open(&path, Mode::DirectCreate).await.map_err(|error| Error::opening(&path, error))?;
+        Ok(offset)
+    }
+
+    /// The first segment is emptied, and then gets another name: there is always one that says where the log goes on.
+    async fn replace_files(&self, first: i64, offset: i64) -> Result<(), Error> {
+        self.remove_all_but(|base_offset, file| base_offset == first && file == SegmentFile::Log).await?;
+        self.cut_log(first, 0).await?;
+        let folder = self.dir.folder();
+        let failed = |error| Error::io(&folder, error);
+        match self.disk.remove(&format!("{folder}/{LEADER_EPOCHS}")).await {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
+            _ => {}
+        }
+        if first != offset {
+            let (from, to) = (self.path(first, SegmentFile::Log), self.path(offset, SegmentFile::Log));
+            self.disk.rename(&from, &to).await.map_err(failed)?;
+        }
+        self.disk.sync_dir(&folder).await.map_err(failed)
+    }
+
+    /// Files of segments, newest first; the log of each before what belongs to it.
+    async fn files(&self) -> Result<Vec<(i64, SegmentFile)>, Error> {
+        let folder = self.dir.folder();
+        let entries = self.disk.list(&folder).await.map_err(|error| Error::io(&folder, error))?;
+        let names = entries.iter().filter_map(|entry| parse_segment_file_name(&entry.name));
+        let in_use = names.filter(|(_, _, fate)| *fate == Fate::InUse);
+        let mut files: Vec<(i64, SegmentFile)> =
+            in_use.map(|(base_offset, file, _)| (base_offset, file)).collect();
+        files.sort_unstable_by_key(|(base_offset, file)| (Reverse(*base_offset), *file));
+        Ok(files)
+    }
+
+    async fn remove_all_but(&self, stays: impl Fn(i64, SegmentFile) -> bool) -> Result<(), Error> {
+        // Order: names of a folder last in the order in which they were changed. So a crash leaves no hole.
+        for (base_offset, file) in self.files().await? {
+            if !stays(base_offset, file) {
+                let path = self.path(base_offset, file);
+                self.disk.remove(&path).await.map_err(|error| Error::io(&path, error))?;
+            }
+        }
+        let folder = self.dir.folder();
+        self.disk.sync_dir(&folder).await.map_err(|error| Error::io(&folder, error))
+    }
+
+    async fn cut_log(&self, base_offset: i64, bytes: u32) -> Result<(), Error> {
+        let path = self.path(base_offset, SegmentFile::Log);
+        let file = self.disk.open(&path, Mode::Direct).await.map_err(|error| Error::opening(&path, error))?;
+        self.cut_to(&*file, bytes).await.map_err(|error| Error::io(&path, error))
+    }
+
+    /// From now on the log is what its files hold.
+    async fn read_again(&self) -> Result<(), Error> {
+        let (log_start_offset, made_ms) = {
+            let state = self.state.borrow();
+            (state.start_offset, state.active().open.as_ref().map_or(0, |open| open.created_ms))
+        };
+        let known = Entry { log_start_offset, ..Entry::default() };
+        let recovered = recover(&*self.disk, &self.dir, &self.config(), Some(&known), made_ms).await?;
+        let recovered =
+            recovered.ok_or_else(|| Damage::new(0, "no segment is left").at(&self.dir.folder()))?;
+        let end_offset = recovered.end_offset;
+        let start_offset = self.start_offset().min(end_offset);
+        self.state.borrow_mut().go_on_from(recovered);
+        self.cache.forget(&self.tails, &self.windows);
+        self.forget_ahead();
+        self.waiting.advance(end_offset);
+        self.delete_before(start_offset, made_ms).map(drop)
+    }
+
+    /// Kafka: an epoch that began at the log's end goes, too. A leader that never wrote in it has left it, and what the next
+    /// one has there may be older.
+    async fn cut_epochs(&self) -> Result<(), Error> {
+        let is_behind = {
+            let mut state = self.state.borrow_mut();
+            let end_offset = state.end_offset;
+            state.epochs_changed |= state.epochs.truncate_end(end_offset);
+            state.epochs_changed && state.is_on_disk()
+        };
+        // Order: recovery believes the file, whatever the batches say that are appended next.
+        if is_behind { self.save_epochs().await } else { Ok(()) }
+    }
+}
+
+impl State {
+    fn go_on_from(&mut self, recovered: Recovered) {
+        let read = Self::from_recovered(recovered);
+        let later = std::mem::replace(&mut self.producers, read.producers);
+        self.producers.remember(&later);
+        self.segments = read.segments;
+        self.first_open = read.first_open;
+        self.start_offset = read.start_offset;
+        self.end_offset = read.end_offset;
+        self.durable_offset = read.durable_offset;
+        self.epochs_changed = true;
+        self.undo.clear();
+        self.doomed = read.doomed;
+        self.readers = read.readers;
+        self.stray_snapshot = None;
+    }
+}
+
+/// The one truncation that runs.
+struct Truncating<'a> {
+    log: &'a Log,
+    /// Files are not what the log says they are.
+    is_cutting: Cell<bool>,
+}
+
+impl<'a> Truncating<'a> {
+    fn begin(log: &'a Log) -> Self {
+        log.state.borrow_mut().is_truncating = true;
+        log.waiting.wake_idle();
+        Self { log, is_cutting: Cell::new(false) }
+    }
+
+    /// Changes the files, and reads them again. If that fails, the next opening goes on from there.
+    async fn cut(&self, cutting: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
+        let _preparing = self.log.take_turn().await;
+        let _gate = Gate::close(self.log);
+        self.is_cutting.set(true);
+        let cut = match cutting.await {
+            Ok(()) => self.log.read_again().await,
+            failed => failed,
+        };
+        cut.inspect_err(|error| self.log.fence(error))?;
+        self.is_cutting.set(false);
+        Ok(())
+    }
+}
+
+impl Drop for Truncating<'_> {
+    fn drop(&mut self) {
+        self.log.state.borrow_mut().is_truncating = false;
+        if self.is_cutting.get() {
+            self.log.fence(&Error::Fenced("a truncation was abandoned".to_owned()));
+        }
+        self.log.waiting.wake_idle();
+    }
+}
+
+/// Read at once where the index has led close to the border.
+const SEARCH_BYTES: usize = 64 << 10;
