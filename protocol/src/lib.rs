@@ -19,4 +19,5 @@ pub mod partitioner;
 pub mod primitives;
 pub mod produce;
 pub mod records;
+pub mod throttle_time;
 pub mod topic_key;

@@ -1,0 +1,200 @@
+//! ThrottleTimeMs: where an answer says how long its client is to wait, and how to say so when the answer is a frame already.
+//!
+//! Most answers begin with it. The others are read and written anew, which only those pay for who have to wait anyway.
+
+use bytes::{Bytes, BytesMut};
+
+use crate::api_key::ApiKey;
+use crate::frame::{LENGTH_BYTES, decode_response_head, response_frame};
+use crate::messages::{
+    ApiVersionsResponse, CreateDelegationTokenResponse, DescribeDelegationTokenResponse,
+    ExpireDelegationTokenResponse, Message, ProduceResponse, RenewDelegationTokenResponse,
+};
+use crate::primitives::Reader;
+
+const CORRELATION_ID_BYTES: usize = 4;
+
+enum Place {
+    /// So many bytes into the frame.
+    At(usize),
+    /// Behind what has no fixed length.
+    Behind,
+    /// This version has none.
+    Nowhere,
+}
+
+/// What a whole frame, in pieces, says already; 0 where it would say so further behind.
+pub fn read(key: ApiKey, version: i16, parts: &[Bytes]) -> i32 {
+    let Place::At(mut at) = place(key, version) else { return 0 };
+    for part in parts {
+        if let Some(field) = part.get(at..).and_then(|rest| rest.first_chunk()) {
+            return i32::from_be_bytes(*field);
+        }
+        at = at.saturating_sub(part.len());
+    }
+    0
+}
+
+/// Has a whole frame, in pieces, say it. Nothing happens if it has no place for it.
+pub fn write(key: ApiKey, version: i16, parts: &mut Vec<Bytes>, time_ms: i32) {
+    match place(key, version) {
+        Place::At(at) => replace(parts, at, time_ms),
+        Place::Behind => {
+            if let Some(frame) = rewritten(key, version, parts, time_ms) {
+                *parts = vec![frame];
+            }
+        }
+        Place::Nowhere => {}
+    }
+}
+
+fn place(key: ApiKey, version: i16) -> Place {
+    use ApiKey as K;
+    let since = match key {
+        _ if !key.supports(version) => return Place::Nowhere,
+        K::SaslHandshake | K::SaslAuthenticate | K::WriteTxnMarkers | K::DescribeQuorum | K::Envelope => {
+            return Place::Nowhere;
+        }
+        K::Vote | K::BeginQuorumEpoch | K::EndQuorumEpoch => return Place::Nowhere,
+        K::InitializeShareGroupState
+        | K::ReadShareGroupState
+        | K::WriteShareGroupState
+        | K::DeleteShareGroupState
+        | K::ReadShareGroupStateSummary => return Place::Nowhere,
+        K::Metadata | K::OffsetCommit | K::OffsetFetch => 3,
+        K::ListOffsets | K::JoinGroup => 2,
+        K::FindCoordinator
+        | K::Heartbeat
+        | K::LeaveGroup
+        | K::SyncGroup
+        | K::DescribeGroups
+        | K::ListGroups
+        | K::ApiVersions => 1,
+        _ => 0,
+    };
+    let head = LENGTH_BYTES + CORRELATION_ID_BYTES + usize::from(key.response_header_version(version) >= 1);
+    match key {
+        _ if version < since => Place::Nowhere,
+        K::Produce | K::ApiVersions => Place::Behind,
+        K::CreateDelegationToken
+        | K::RenewDelegationToken
+        | K::ExpireDelegationToken
+        | K::DescribeDelegationToken => Place::Behind,
+        // After the error.
+        K::OffsetDelete => Place::At(head + 2),
+        _ => Place::At(head),
+    }
+}
+
+/// Puts another number there, without moving what is around it: that may be much, and others' too.
+fn replace(parts: &mut Vec<Bytes>, mut at: usize, number: i32) {
+    for index in 0..parts.len() {
+        let part = &parts[index];
+        if part.len() >= at + 4 {
+            let pieces =
+                [part.slice(..at), Bytes::copy_from_slice(&number.to_be_bytes()), part.slice(at + 4..)];
+            parts.splice(index..=index, pieces.into_iter().filter(|piece| !piece.is_empty()));
+            return;
+        }
+        at = at.saturating_sub(part.len());
+    }
+}
+
+fn rewritten(key: ApiKey, version: i16, parts: &[Bytes], time_ms: i32) -> Option<Bytes> {
+    let frame: BytesMut = parts.iter().flat_map(|part| part.iter().copied()).collect();
+    let mut reader = Reader::new(frame.get(LENGTH_BYTES..)?);
+    let correlation_id = decode_response_head(&mut reader, key, version).ok()?;
+    let said = Said { key, version, correlation_id };
+    let reader = &mut reader;
+    match key {
+        ApiKey::Produce => said.with::<ProduceResponse>(reader, |it| it.throttle_time_ms = time_ms),
+        ApiKey::ApiVersions => said.with::<ApiVersionsResponse>(reader, |it| it.throttle_time_ms = time_ms),
+        ApiKey::CreateDelegationToken => {
+            said.with::<CreateDelegationTokenResponse>(reader, |it| it.throttle_time_ms = time_ms)
+        }
+        ApiKey::RenewDelegationToken => {
+            said.with::<RenewDelegationTokenResponse>(reader, |it| it.throttle_time_ms = time_ms)
+        }
+        ApiKey::ExpireDelegationToken => {
+            said.with::<ExpireDelegationTokenResponse>(reader, |it| it.throttle_time_ms = time_ms)
+        }
+        ApiKey::DescribeDelegationToken => {
+            said.with::<DescribeDelegationTokenResponse>(reader, |it| it.throttle_time_ms = time_ms)
+        }
+        _ => None,
+    }
+}
+
+/// An answer that is said again.
+struct Said {
+    key: ApiKey,
+    version: i16,
+    correlation_id: i32,
+}
+
+impl Said {
+    fn with<M: Message>(&self, reader: &mut Reader<'_>, change: impl FnOnce(&mut M)) -> Option<Bytes> {
+        let mut message = M::decode(reader, self.version).ok()?;
+        change(&mut message);
+        response_frame(self.key, self.version, self.correlation_id, &message).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::messages::*;
+
+    /// Says it in every version of these answers, whole and in pieces, and looks whether that is what Kafka's format says.
+    macro_rules! check {
+        ($($message:ident)*) => {$(
+            let key = ApiKey::from_i16($message::KEY.unwrap()).unwrap();
+            let (min, max) = key.versions();
+            for version in min..=max {
+                let frame = |throttle_time_ms| {
+                    let answer = $message { throttle_time_ms, ..Default::default() };
+                    response_frame(key, version, 7, &answer).unwrap()
+                };
+                let expected = frame(0x0102_0304);
+                let head = LENGTH_BYTES + 4 + usize::from(key.response_header_version(version) >= 1);
+                for pieces in [vec![frame(0)], vec![frame(0).slice(..head), frame(0).slice(head..)]] {
+                    let mut parts = pieces;
+                    write(key, version, &mut parts, 0x0102_0304);
+                    assert_eq!(parts.concat(), expected, "{key} {version}");
+                    let is_first = matches!(place(key, version), Place::At(_));
+                    assert_eq!(read(key, version, &parts), if is_first { 0x0102_0304 } else { 0 });
+                }
+            }
+        )*};
+    }
+
+    #[test]
+    fn every_answer_says_it_where_kafkas_does() {
+        check!(ProduceResponse FetchResponse ListOffsetsResponse MetadataResponse OffsetCommitResponse OffsetFetchResponse);
+        check!(FindCoordinatorResponse JoinGroupResponse HeartbeatResponse LeaveGroupResponse SyncGroupResponse);
+        check!(DescribeGroupsResponse ListGroupsResponse ApiVersionsResponse CreateTopicsResponse DeleteTopicsResponse);
+        check!(DeleteRecordsResponse InitProducerIdResponse OffsetForLeaderEpochResponse AddPartitionsToTxnResponse);
+        check!(AddOffsetsToTxnResponse EndTxnResponse TxnOffsetCommitResponse DescribeAclsResponse CreateAclsResponse);
+        check!(DeleteAclsResponse DescribeConfigsResponse AlterConfigsResponse AlterReplicaLogDirsResponse);
+        check!(DescribeLogDirsResponse CreatePartitionsResponse CreateDelegationTokenResponse RenewDelegationTokenResponse);
+        check!(ExpireDelegationTokenResponse DescribeDelegationTokenResponse DeleteGroupsResponse ElectLeadersResponse);
+        check!(IncrementalAlterConfigsResponse AlterPartitionReassignmentsResponse ListPartitionReassignmentsResponse);
+        check!(OffsetDeleteResponse DescribeClientQuotasResponse AlterClientQuotasResponse);
+        check!(DescribeUserScramCredentialsResponse AlterUserScramCredentialsResponse UpdateFeaturesResponse);
+        check!(DescribeClusterResponse DescribeProducersResponse UnregisterBrokerResponse DescribeTransactionsResponse);
+        check!(ListTransactionsResponse ConsumerGroupHeartbeatResponse ConsumerGroupDescribeResponse);
+        check!(GetTelemetrySubscriptionsResponse PushTelemetryResponse ListConfigResourcesResponse);
+        check!(DescribeTopicPartitionsResponse UnregisterControllerResponse);
+    }
+
+    #[test]
+    fn an_answer_without_a_place_for_it_stays_as_it_is() {
+        let answer = ApiVersionsResponse::default();
+        for version in [0, 99] {
+            let frame = response_frame(ApiKey::ApiVersions, 0, 7, &answer).unwrap();
+            let mut parts = vec![frame.clone()];
+            write(ApiKey::ApiVersions, version, &mut parts, 9);
+            assert_eq!(parts, [frame]);
+        }
+    }
+}
