@@ -9,22 +9,29 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use reactor::Handle;
 use reactor::machine::no_thread;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
+use crate::config::values::Values;
 use crate::config::{Config, HttpListener};
 use crate::metrics::Snapshot;
 use crate::shard::{chores, here};
+use crate::transport::key::Key;
 
 mod accepted;
+mod encrypted;
+mod login;
 mod prometheus;
 pub(crate) mod systemd;
+
+use encrypted::Encrypted;
+use login::Peer;
 
 /// A core that does not answer within this is stuck.
 const CORE_ANSWERS_WITHIN: Duration = Duration::from_secs(5);
@@ -61,12 +68,16 @@ pub(crate) fn start(config: &Config, handle: Handle) -> io::Result<Control> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let listener = config.http.as_ref().map(|wanted| runtime.block_on(listen(wanted))).transpose()?;
     let address = listener.as_ref().map(TcpListener::local_addr).transpose()?;
+    let key = (config.http_tls && listener.is_some()).then(|| encrypted::key(&config.values)).transpose();
+    let key = key.map_err(|error| io::Error::other(format!("cannot serve HTTP: {error}")))?;
+    let encryption = key.map(|key| (key, config.values.clone()));
+    let wants_login = config.http_login;
     let (stop, stopped) = oneshot::channel();
     let thread = thread::Builder::new().name("control".to_owned()).spawn(move || {
         if let Some(patience) = patience {
             runtime.spawn(systemd::show_life(handle.clone(), patience));
         }
-        runtime.block_on(serve(listener, handle, stopped));
+        runtime.block_on(serve(listener, encryption, wants_login, handle, stopped));
         runtime.shutdown_timeout(Duration::from_millis(100));
     });
     let thread = thread.map_err(no_thread)?;
@@ -81,18 +92,44 @@ async fn listen(wanted: &HttpListener) -> io::Result<TcpListener> {
 }
 
 /// Until told to stop.
-async fn serve(listener: Option<TcpListener>, handle: Handle, stopped: oneshot::Receiver<()>) {
+async fn serve(
+    listener: Option<TcpListener>,
+    encryption: Option<(Key, Values)>,
+    wants_login: bool,
+    handle: Handle,
+    stopped: oneshot::Receiver<()>,
+) {
     let stopped = async {
         let _ = stopped.await;
     };
     let Some(listener) = listener else { return stopped.await };
+    let metrics = if wants_login { get(metrics_of_users) } else { get(metrics) };
     let routes = Router::new()
-        .route("/metrics", get(metrics))
+        .route("/metrics", metrics)
         .route("/livez", get(alive))
         .route("/readyz", get(alive))
-        .with_state(handle);
-    if let Err(error) = axum::serve(listener, routes).with_graceful_shutdown(stopped).await {
+        .with_state(handle)
+        .into_make_service_with_connect_info::<Peer>();
+    let served = match encryption {
+        None => axum::serve(listener, routes).with_graceful_shutdown(stopped).await,
+        Some((key, values)) => match Encrypted::new(listener, key, values) {
+            Ok(listener) => axum::serve(listener, routes).with_graceful_shutdown(stopped).await,
+            Err(error) => Err(error),
+        },
+    };
+    if let Err(error) = served {
         tracing::error!(%error, "HTTP ended");
+    }
+}
+
+async fn metrics_of_users(
+    State(handle): State<Handle>,
+    ConnectInfo(peer): ConnectInfo<Peer>,
+    asked: HeaderMap,
+) -> Response {
+    match login::check(&handle, &asked, peer).await {
+        Ok(()) => metrics(State(handle), asked).await.into_response(),
+        Err(refused) => refused,
     }
 }
 

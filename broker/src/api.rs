@@ -1,6 +1,7 @@
 //! The table of APIs: one line each. ApiVersions, the dispatcher and docs/protocol-support.md read it.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::groups::{Asked, Client, Command, Groups, Reply as GroupReply};
@@ -14,6 +15,7 @@ use storage::disk::LocalFuture;
 
 use crate::shard::Shard;
 use crate::shard::connections::Caller;
+use crate::shard::member::forward::is_for_controller;
 
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
@@ -25,14 +27,19 @@ mod alter_user_scram_credentials;
 mod api_versions;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
+mod create_acls;
+mod create_delegation_token;
 mod create_partitions;
 mod create_topics;
+mod delete_acls;
 mod delete_groups;
 mod delete_records;
 mod delete_topics;
+mod describe_acls;
 mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
+mod describe_delegation_token;
 mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
@@ -42,6 +49,7 @@ mod describe_transactions;
 mod describe_user_scram_credentials;
 mod elect_leaders;
 mod end_txn;
+mod expire_delegation_token;
 mod fetch;
 mod find_coordinator;
 mod get_telemetry_subscriptions;
@@ -62,6 +70,9 @@ mod offset_fetch;
 mod offset_for_leader_epoch;
 mod produce;
 mod push_telemetry;
+mod renew_delegation_token;
+mod sasl_authenticate;
+mod sasl_handshake;
 mod sync_group;
 mod txn_offset_commit;
 mod unregister_broker;
@@ -90,6 +101,7 @@ pub(crate) const APIS: &[Api] = &[
     Api { key: ApiKey::SyncGroup, handle: |s, c, r| decoded(s, c, r, sync_group::handle) },
     Api { key: ApiKey::DescribeGroups, handle: |s, c, r| decoded(s, c, r, describe_groups::handle) },
     Api { key: ApiKey::ListGroups, handle: |s, c, r| decoded(s, c, r, list_groups::handle) },
+    Api { key: ApiKey::SaslHandshake, handle: |s, c, r| decoded(s, c, r, sasl_handshake::handle) },
     Api { key: ApiKey::ApiVersions, handle: api_versions::handle },
     Api { key: ApiKey::CreateTopics, handle: |s, c, r| decoded(s, c, r, create_topics::handle) },
     Api { key: ApiKey::DeleteTopics, handle: |s, c, r| decoded(s, c, r, delete_topics::handle) },
@@ -112,7 +124,11 @@ pub(crate) const APIS: &[Api] = &[
         key: ApiKey::OffsetForLeaderEpoch,
         handle: |s, c, r| decoded(s, c, r, offset_for_leader_epoch::handle),
     },
+    Api { key: ApiKey::SaslAuthenticate, handle: |s, c, r| decoded(s, c, r, sasl_authenticate::handle) },
     Api { key: ApiKey::CreatePartitions, handle: |s, c, r| decoded(s, c, r, create_partitions::handle) },
+    Api { key: ApiKey::DescribeAcls, handle: |s, c, r| decoded(s, c, r, describe_acls::handle) },
+    Api { key: ApiKey::CreateAcls, handle: |s, c, r| decoded(s, c, r, create_acls::handle) },
+    Api { key: ApiKey::DeleteAcls, handle: |s, c, r| decoded(s, c, r, delete_acls::handle) },
     Api { key: ApiKey::DescribeConfigs, handle: |s, c, r| decoded(s, c, r, describe_configs::handle) },
     Api { key: ApiKey::AlterConfigs, handle: |s, c, r| decoded(s, c, r, alter_configs::handle) },
     Api { key: ApiKey::DescribeLogDirs, handle: |s, c, r| decoded(s, c, r, describe_log_dirs::handle) },
@@ -124,6 +140,22 @@ pub(crate) const APIS: &[Api] = &[
     Api {
         key: ApiKey::AlterReplicaLogDirs,
         handle: |s, c, r| decoded(s, c, r, alter_replica_log_dirs::handle),
+    },
+    Api {
+        key: ApiKey::CreateDelegationToken,
+        handle: |s, c, r| decoded(s, c, r, create_delegation_token::handle),
+    },
+    Api {
+        key: ApiKey::RenewDelegationToken,
+        handle: |s, c, r| decoded(s, c, r, renew_delegation_token::handle),
+    },
+    Api {
+        key: ApiKey::ExpireDelegationToken,
+        handle: |s, c, r| decoded(s, c, r, expire_delegation_token::handle),
+    },
+    Api {
+        key: ApiKey::DescribeDelegationToken,
+        handle: |s, c, r| decoded(s, c, r, describe_delegation_token::handle),
     },
     Api { key: ApiKey::DeleteGroups, handle: |s, c, r| decoded(s, c, r, delete_groups::handle) },
     Api {
@@ -206,6 +238,8 @@ pub(crate) enum Reply {
     /// Produce with acks=0.
     Nothing,
     Close(Reason),
+    /// An answer, after which the connection closes.
+    Last(Response),
 }
 
 /// Why a connection is closed from our side.
@@ -218,6 +252,11 @@ pub(crate) enum Reason {
     ProduceFailed,
     /// A message of ours that cannot be said in the version asked.
     Unanswerable,
+    /// It was for the cluster's controller, and none has answered in time.
+    NoController,
+    /// It has not logged in, and asks for something else; or its time is over.
+    NotLoggedIn,
+    LoginFailed,
 }
 
 /// Partitions that one request has looked up or changed. Each costs the broker ten times the bytes of its name here.
@@ -302,23 +341,59 @@ pub(crate) fn finish(mut writer: Writer) -> Response {
 
 /// One whole frame, without its length, to the handler of its API.
 pub(crate) fn dispatch(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Reply {
+    if caller.identity.borrow().login.is_bare() {
+        return sasl_authenticate::handle_bare(shard, caller, frame);
+    }
+    let whole = shard.config.membership.is_some().then(|| frame.clone());
     let request = match parse(frame) {
         Ok(request) => request,
         Err(reply) => return reply,
     };
     let key = request.header.key;
+    if !caller.identity.borrow_mut().login.admits(key, || host().now_ns()) {
+        return login_failed(shard, Reply::Close(Reason::NotLoggedIn));
+    }
+    if let Some(whole) = whole.filter(|_| {
+        is_for_controller(key, request.header.version, &request.body)
+            && !keeps_tokens_from(shard, caller, key)
+    }) {
+        return forward(shard, caller, whole);
+    }
     match APIS.iter().find(|api| api.key == key) {
         Some(api) => (api.handle)(shard, caller, request),
         None => Reply::Close(Reason::UnknownApi),
     }
 }
 
-/// What a caller may do with a topic, as bits: read, write, create, delete, alter, describe, describe and
-/// alter configs. Without an authorizer, all of it.
-const TOPIC_OPERATIONS: i32 = 3576;
+/// Kafka: the controller is not asked for tokens by who may have none.
+fn keeps_tokens_from(shard: &Shard, caller: &Caller, key: ApiKey) -> bool {
+    const TOKENS: [ApiKey; 3] =
+        [ApiKey::CreateDelegationToken, ApiKey::RenewDelegationToken, ApiKey::ExpireDelegationToken];
+    TOKENS.contains(&key) && shard.tokens(caller).is_err()
+}
 
-/// As above with the cluster.
-const CLUSTER_OPERATIONS: i32 = 8096;
+/// What a client hears last. Kafka: not at once, so that who guesses has to wait.
+fn login_failed(shard: &Shard, last: Reply) -> Reply {
+    Reply::Later(Box::pin(last_word(shard.config.login_failed_delay, last)))
+}
+
+async fn last_word(delay: Duration, last: Reply) -> Reply {
+    host().sleep(delay).await;
+    match last {
+        Reply::Now(response) => Reply::Last(response),
+        closed => closed,
+    }
+}
+
+/// Has the cluster's controller answer, which is another node. If none does, the client hears nothing else than that: it asks again.
+fn forward(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Reply {
+    let answering = shard.forward(frame, caller);
+    Reply::Later(Box::pin(async move {
+        let Some(answer) = answering.await else { return Reply::Close(Reason::NoController) };
+        let length = i32::try_from(answer.len()).expect("an answer under 2 GiB");
+        Reply::Now(Response { parts: vec![Bytes::copy_from_slice(&length.to_be_bytes()), answer] })
+    }))
+}
 
 /// What a producer is told that was replaced: by an error that says so, if its version knows it.
 fn fenced(error: ErrorCode, is_known: bool) -> ErrorCode {
@@ -397,6 +472,13 @@ impl<Asking: Send + 'static, Answer: 'static> GroupQuestion<Asking, Answer> {
     }
 }
 
+impl<Asking, Answer: 'static> GroupQuestion<Asking, Answer> {
+    /// The answer for who may not ask.
+    fn refuse(&self, error: ErrorCode) -> LocalFuture<'static, Answer> {
+        Box::pin(std::future::ready((self.refused)(error)))
+    }
+}
+
 /// Who asks a group, and in which version of the API.
 #[derive(Clone)]
 struct Asker {
@@ -409,12 +491,9 @@ impl Asker {
         let id = String::from_utf8_lossy(&request.client_id).into_owned();
         // Kafka: an address as Java writes it, after the host's name that it does not know.
         let host = format!("/{}", caller.peer.ip());
-        Self { version: request.header.version, client: Client { id, host } }
+        Self { version: request.header.version, client: Client { id, host, principal: caller.principal() } }
     }
 }
-
-/// What a caller may do with a group, as bits: read, delete, describe, describe and alter configs.
-const GROUP_OPERATIONS: i32 = 3400;
 
 /// Decodes the body for a handler of a generated message.
 fn decoded<M: Message>(
@@ -435,6 +514,15 @@ fn decoded<M: Message>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shard::access::rights;
+
+    #[test]
+    fn every_api_says_what_it_asks_for() {
+        for api in APIS {
+            let asks = rights::RIGHTS.iter().any(|(key, ..)| *key == api.key);
+            assert!(asks != rights::FOR_EVERYBODY.contains(&api.key), "{}", api.key.name());
+        }
+    }
 
     /// docs/protocol-support.md, from the table.
     fn support() -> String {

@@ -7,9 +7,11 @@ use clap::{CommandFactory, Parser, Subcommand};
 use failure::Failure;
 use output::Output;
 
+mod acl;
 mod bounds;
 mod check_data_dir;
 mod client;
+mod cluster;
 mod config;
 mod consume;
 mod cores;
@@ -24,11 +26,13 @@ mod man_pages;
 mod output;
 mod produce;
 mod progress;
+mod quota;
 #[cfg(test)]
 mod scratch;
 mod start;
 mod topic;
 mod transaction;
+mod user;
 
 /// Exit codes scripts may rely on.
 pub(crate) mod exit {
@@ -61,8 +65,12 @@ enum Command {
     Topic(topic::Arguments),
     /// List and describe consumer groups, reset their offsets, delete them
     Group(group::Arguments),
+    /// List, add and remove users who log in with a password
+    User(user::Arguments),
     /// List and describe transactions, abort them
     Transaction(transaction::Arguments),
+    /// Say who may do what
+    Acl(acl::Arguments),
     /// Send records, one for each line of standard input or a file
     Produce(produce::Arguments),
     /// Print the records of a topic
@@ -71,6 +79,10 @@ enum Command {
     Log(log::Arguments),
     /// Check configuration files; show and change settings of topics, groups and brokers
     Config(config::Arguments),
+    /// List, set and remove quotas of users, clients and addresses
+    Quota(quota::Arguments),
+    /// See how a cluster is, move its partitions between brokers, spread the load anew
+    Cluster(cluster::Arguments),
     /// Show what each core of a running broker gets of its CPU, and which interrupts come there
     Cores(cores::Arguments),
     /// Tell what lies in data directories of Apache Kafka or Millstream, and what a broker will make of it
@@ -95,10 +107,14 @@ pub(crate) fn run() -> ExitCode {
         Command::Topic(arguments) => topic::run(&arguments),
         Command::Group(arguments) => group::run(&arguments),
         Command::Transaction(arguments) => transaction::run(&arguments),
+        Command::User(arguments) => user::run(&arguments),
+        Command::Acl(arguments) => acl::run(&arguments),
         Command::Produce(arguments) => produce::run(&arguments),
         Command::Consume(arguments) => consume::run(&arguments),
         Command::Log(arguments) => log::run(&arguments),
         Command::Config(arguments) => config::run(&arguments),
+        Command::Quota(arguments) => quota::run(&arguments),
+        Command::Cluster(arguments) => cluster::run(&arguments),
         Command::Cores(arguments) => cores::run(&arguments),
         Command::CheckDataDir(arguments) => check_data_dir::run(&arguments),
         Command::Format(arguments) => format::run(&arguments),

@@ -4,26 +4,37 @@
 //! that is wrong is told at once, with its place; only what Apache Kafka's own file says beyond what there is here is passed
 //! over. Nothing here touches the machine: texts come in, values go out.
 
+pub(crate) mod access;
 pub(crate) mod broker_settings;
+pub(crate) mod client_properties;
+pub(crate) mod connections;
 pub(crate) mod describe;
 mod encoding;
 mod file;
 pub(crate) mod groups;
+pub(crate) mod jaas;
 mod kafka_file;
 mod listeners;
+pub(crate) mod membership;
 pub(crate) mod metadata_log;
 pub(crate) mod own_settings;
 mod properties;
+pub(crate) mod providers;
+pub(crate) mod quotas;
 #[cfg(test)]
 mod reference;
+pub(crate) mod replication;
+pub(crate) mod sasl;
 pub(crate) mod transactions;
 mod units;
 pub(crate) mod values;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use cluster::access::Authorizer;
 use cluster::controller;
 use cluster::groups::GroupSettings;
 use cluster::metadata::{Image, Overrides, ResourceKind};
@@ -46,7 +57,19 @@ pub(crate) struct Config {
     pub(crate) metadata_log_dir: Option<PathBuf>,
     pub(crate) metadata_log: metadata_log::MetadataLog,
     pub(crate) listeners: Vec<Listener>,
+    /// How clients log in, by the name of each listener that asks them to.
+    pub(crate) sasl: BTreeMap<String, sasl::Sasl>,
+    pub(crate) delegation_tokens: Option<sasl::DelegationTokens>,
+    /// Of a message before the login is done.
+    pub(crate) sasl_receive_max_bytes: usize,
+    pub(crate) login_failed_delay: Duration,
+    /// None: this process is its own controller, and alone.
+    pub(crate) membership: Option<membership::Membership>,
+    pub(crate) replication: replication::Replication,
+    pub(crate) quotas: quotas::Windows,
     pub(crate) http: Option<HttpListener>,
+    pub(crate) http_tls: bool,
+    pub(crate) http_login: bool,
     pub(crate) cores: Vec<Core>,
     /// Clients of cores' own listeners are told of cores.
     pub(crate) core_nodes: bool,
@@ -80,10 +103,14 @@ pub(crate) struct Config {
     pub(crate) verifies_transactions: bool,
     /// At the start; see [`Config::live_now`].
     pub(crate) live: Live,
+    pub(crate) connection_limits: connections::ConnectionLimits,
     /// What was said of Kafka's settings, by name: the defaults of topics' settings come from here.
     pub(crate) statics: Overrides,
     /// All that was said, and where.
     pub(crate) values: Values,
+    /// None: everybody may do everything.
+    pub(crate) authorizer: Option<Authorizer>,
+    pub(crate) audit_log: access::AuditLog,
     /// For the person who starts the broker: what may be missed, and what has no effect and needs none.
     pub(crate) warnings: Vec<String>,
     pub(crate) notes: Vec<String>,
@@ -93,8 +120,6 @@ pub(crate) struct Config {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Live {
     pub(crate) log_cleaner: LogCleaner,
-    pub(crate) max_connections: usize,
-    pub(crate) max_connections_per_ip: usize,
     pub(crate) producer_id_expiration_ms: i64,
 }
 
@@ -151,6 +176,8 @@ pub(crate) struct Sources<'a> {
     pub(crate) cpus: usize,
     /// What this machine calls itself: told to clients where no listener says better.
     pub(crate) host_name: &'a str,
+    /// For `config.providers`.
+    pub(crate) read: providers::ReadFile,
 }
 
 /// Why a configuration is refused, for the person who wrote it.
@@ -162,7 +189,7 @@ const VARIABLES: &str = "MILLSTREAM_";
 const OTHER_VARIABLES: &[&str] = &["MILLSTREAM_LOG", "MILLSTREAM_CONFIG", "MILLSTREAM_BOOTSTRAP"];
 
 /// Of a topic, where its creator does not say: this node is alone.
-pub(super) const REPLICAS: i16 = 1;
+const REPLICAS: i16 = 1;
 /// More cores than this are a mistake.
 const CORES_MAX: usize = 1024;
 /// Where cores are nodes, the ids of a broker's begin at its own times this.
@@ -181,14 +208,18 @@ impl Config {
         if sources.command_line.dev {
             layers.dev();
         }
-        layers.file(sources.file);
+        layers.file(sources);
         layers.environment(&sources.environment);
         layers.command_line(sources.command_line);
         layers.problems.extend(layers.kafkas.refusals(&layers.values));
         if !layers.problems.is_empty() {
             return Err(ConfigError(layers.problems));
         }
-        layers.single_node();
+        layers.number();
+        match layers.is_member() {
+            true => layers.number_of_old(),
+            false => layers.single_node(),
+        }
         build(layers, sources)
     }
 
@@ -212,14 +243,24 @@ impl Config {
         }
     }
 
-    /// As far as they were changed since the start, by what was set for this broker, else for all.
+    /// As far as they were changed since the start.
     pub(crate) fn live_now(&self, image: &Image) -> Live {
+        live(&self.values_now(image))
+    }
+
+    /// As [`Config::live_now`].
+    pub(crate) fn connection_limits_now(&self, image: &Image) -> connections::ConnectionLimits {
+        connections::ConnectionLimits::of(&self.values_now(image), &self.listeners)
+    }
+
+    /// With what was set for this broker while it runs, or for all.
+    pub(crate) fn values_now(&self, image: &Image) -> Values {
         let node_id = self.node_id.to_string();
         // The later one wins.
         let set = ["", node_id.as_str()]
             .into_iter()
             .filter_map(|name| image.configs.of(ResourceKind::Broker, name));
-        live(&self.values.with_live(set))
+        self.values.with_live(set)
     }
 
     pub(crate) fn tail_cache_bytes(&self, core: usize) -> usize {
@@ -269,12 +310,14 @@ impl Layers {
         }
     }
 
-    fn file(&mut self, file: Option<(&str, &[u8])>) {
-        let Some((path, bytes)) = file else { return };
-        let file = match file::read(path, bytes) {
+    fn file(&mut self, sources: &Sources<'_>) {
+        let Some((path, bytes)) = sources.file else { return };
+        let mut file = match file::read(path, bytes) {
             Ok(file) => file,
             Err(problems) => return self.problems.extend(problems),
         };
+        let elsewhere = providers::Elsewhere { environment: &sources.environment, read: sources.read };
+        self.problems.extend(providers::fill_in(&mut file.entries, &elsewhere));
         if file.is_kafkas {
             self.warn_of_folders(&file.entries, bytes);
             let (findings, problems) = kafka_file::Findings::of(path, file.entries, &mut self.values);
@@ -358,12 +401,22 @@ impl Layers {
         }
     }
 
-    /// What Kafka demands or sets too high for a cluster of one.
-    fn single_node(&mut self) {
+    /// The controllers are other nodes.
+    fn is_member(&self) -> bool {
+        self.values.given("process.roles").is_some()
+            && self.values.list("process.roles").is_some_and(|roles| roles == ["broker"])
+    }
+
+    /// The old name of the node's number counts where the new one is not said.
+    fn number(&mut self) {
         let broker_id = self.values.int("broker.id");
         if broker_id >= 0 {
             self.values.give_unless_given("node.id", &broker_id.to_string());
         }
+    }
+
+    /// What Kafka demands or sets too high for a cluster of one.
+    fn single_node(&mut self) {
         for (name, text) in broker_settings::SINGLE_NODE {
             self.values.give_unless_given(name, text);
         }
@@ -374,8 +427,14 @@ impl Layers {
                     .push(format!("`{name}` is {factor}, but this node is alone: topics get one replica"));
             }
         }
-        let node_id = self.values.int("node.id").to_string();
-        self.values.give_unless_given("broker.id", &node_id);
+        self.number_of_old();
+    }
+
+    fn number_of_old(&mut self) {
+        let node_id = self.values.given("node.id").map(|given| given.text.clone());
+        if let Some(node_id) = node_id {
+            self.values.give_unless_given("broker.id", &node_id);
+        }
     }
 }
 
@@ -385,25 +444,15 @@ fn build(layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
     warnings.extend(log_dirs(&values).iter().filter_map(|dir| warning_of(&dir.to_string_lossy())));
     problems.extend(check_roles(&values));
     problems.extend(groups::check(&values));
-    let (listeners, unopened) = listeners::read(&values, &cores, sources.host_name).unwrap_or_else(|found| {
-        problems.extend(found);
-        (Vec::new(), Vec::new())
-    });
+    problems.extend(replication::check(&values));
+    let listeners = listeners::read(&values, &cores, sources.host_name);
+    let (mut listeners, unopened) = or_all_told(listeners, &mut problems);
     warnings.extend(unopened);
-    let cores =
-        core_count(&values, cores.len(), sources.cpus).map(|count| plan_cores(&values, &cores, count));
-    let cores = cores.unwrap_or_else(|problem| {
-        problems.push(problem);
-        Vec::new()
-    });
-    // Else it would blame what could not be read.
-    if problems.is_empty() {
-        problems.extend(core_nodes(&values, &listeners, cores.len()).err());
-    }
-    let http = http(&values).unwrap_or_else(|problem| {
-        problems.push(problem);
-        None
-    });
+    let sasl = or_all_told(sasl::read(&values, &mut listeners, &mut warnings), &mut problems);
+    let cores = planned_cores(&values, &cores, sources.cpus, &listeners, &mut problems);
+    let membership = or_told(membership::read(&values, &listeners), &mut problems);
+    let http = or_told(http(&values), &mut problems);
+    let authorizer = or_told(access::authorizer(&values, &mut warnings), &mut problems);
     if !problems.is_empty() {
         return Err(ConfigError(problems));
     }
@@ -414,8 +463,18 @@ fn build(layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
         log_dirs: log_dirs(&values),
         metadata_log_dir: values.text("metadata.log.dir").map(PathBuf::from),
         metadata_log: metadata_log::settings(&values),
+        connection_limits: connections::ConnectionLimits::of(&values, &listeners),
         listeners,
+        sasl,
+        delegation_tokens: sasl::delegation_tokens(&values),
+        sasl_receive_max_bytes: values.size("sasl.server.max.receive.size"),
+        login_failed_delay: sasl::failed_delay(&values),
+        membership,
+        replication: replication::Replication::of(&values),
+        quotas: quotas::Windows::of(&values),
         http,
+        http_tls: values.boolean("http_tls"),
+        http_login: values.boolean("http_login"),
         cores,
         core_nodes: values.boolean("core_nodes"),
         reactor: reactor(&values),
@@ -426,9 +485,7 @@ fn build(layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
         socket_request_max_bytes: values.size("socket.request.max.bytes"),
         socket_listen_backlog: values.int("socket.listen.backlog.size"),
         connections_max_idle_ms: values.long("connections.max.idle.ms"),
-        // Kafka: -1 is "no limit", which no broker can keep.
-        queued_max_request_bytes: usize::try_from(values.long("queued.max.request.bytes"))
-            .unwrap_or(QUEUED_REQUEST_BYTES),
+        queued_max_request_bytes: queued_max_request_bytes(&values),
         fetch_max_bytes: values.int("fetch.max.bytes"),
         telemetry_max_bytes: values.size("telemetry.max.bytes"),
         max_incremental_fetch_session_cache_slots: values.size("max.incremental.fetch.session.cache.slots"),
@@ -438,16 +495,61 @@ fn build(layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
         num_partitions: values.int("num.partitions"),
         log_initial_task_delay_ms: values.size("log.initial.task.delay.ms") as u64,
         log_retention_check_interval_ms: values.size("log.retention.check.interval.ms") as u64,
-        groups: groups::settings(&values),
+        groups: GroupSettings { authorizer: authorizer.clone(), ..groups::settings(&values) },
         offsets_topic: groups::offsets_topic(&values),
         transactions: transactions::settings(&values),
         transactions_topic: transactions::topic(&values),
         verifies_transactions: values.boolean("transaction.partition.verification.enable"),
         live: live(&values),
         statics: values.statics(),
+        authorizer,
+        audit_log: access::AuditLog::of(&values),
         values,
         warnings,
         notes: kafkas.notes(),
+    })
+}
+
+/// Kafka: -1 is "no limit", which no broker can keep.
+fn queued_max_request_bytes(values: &Values) -> usize {
+    usize::try_from(values.long("queued.max.request.bytes")).unwrap_or(QUEUED_REQUEST_BYTES)
+}
+
+fn planned_cores(
+    values: &Values,
+    own: &[Values],
+    cpus: usize,
+    listeners: &[Listener],
+    problems: &mut Vec<Problem>,
+) -> Vec<Core> {
+    let count = or_told(core_count(values, own.len(), cpus).map(Some), problems);
+    let cores = count.map(|count| plan_cores(values, own, count)).unwrap_or_default();
+    // Else it would blame what could not be read.
+    if problems.is_empty() {
+        problems.extend(core_nodes(values, listeners, cores.len()).err());
+    }
+    cores
+}
+
+/// How many replicas an internal topic gets: as many as said where there are other brokers.
+fn replicas(values: &Values, setting: &str) -> i16 {
+    let is_member = values.list("process.roles").is_some_and(|roles| roles == ["broker"]);
+    if is_member { i16::try_from(values.int(setting)).unwrap_or(REPLICAS) } else { REPLICAS }
+}
+
+/// As [`or_told`], where much may be wrong.
+fn or_all_told<T: Default>(read: Result<T, Vec<Problem>>, problems: &mut Vec<Problem>) -> T {
+    read.unwrap_or_else(|found| {
+        problems.extend(found);
+        T::default()
+    })
+}
+
+/// What was read, or nothing and why.
+fn or_told<T>(read: Result<Option<T>, Problem>, problems: &mut Vec<Problem>) -> Option<T> {
+    read.unwrap_or_else(|problem| {
+        problems.push(problem);
+        None
     })
 }
 
@@ -477,8 +579,6 @@ fn pinning(values: &Values) -> Pin {
 fn live(values: &Values) -> Live {
     Live {
         log_cleaner: log_cleaner(values),
-        max_connections: values.size("max.connections"),
-        max_connections_per_ip: values.size("max.connections.per.ip"),
         producer_id_expiration_ms: values.long("producer.id.expiration.ms"),
     }
 }
@@ -494,14 +594,14 @@ fn log_cleaner(values: &Values) -> LogCleaner {
     }
 }
 
-/// One process is broker and controller in one, and knows no other.
+/// A process is broker and controller in one, and alone; or a broker whose controllers are other nodes.
 fn check_roles(values: &Values) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut roles = values.list("process.roles").unwrap_or_default();
     roles.sort();
-    if roles != ["broker", "controller"] {
-        let message = "a process that is not both broker and controller is not supported yet";
-        problems.push(values.problem("process.roles", message));
+    if values.given("node.id").is_none() {
+        problems.push(values.problem("process.roles", "a member of a cluster needs a `node.id` of its own"));
+        return problems;
     }
     let node_id = values.int("node.id");
     let broker_id = values.int("broker.id");
@@ -509,6 +609,13 @@ fn check_roles(values: &Values) -> Vec<Problem> {
         problems.push(
             values.problem("broker.id", format!("`broker.id` is {broker_id}, but `node.id` is {node_id}")),
         );
+    }
+    if roles == ["broker"] {
+        return problems;
+    }
+    if roles != ["broker", "controller"] {
+        let message = "a process that is a controller alone is not supported yet";
+        problems.push(values.problem("process.roles", message));
     }
     for name in ["controller.quorum.voters", "controller.quorum.bootstrap.servers"] {
         if values.list(name).is_some_and(|list| list.len() > 1) {

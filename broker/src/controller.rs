@@ -11,6 +11,7 @@ use std::sync::Arc;
 use cluster::controller::{Command, Controller as Metadata, Refused, Reply};
 use cluster::metadata::control::KRAFT_VERSION;
 use cluster::metadata::{ApplyError, MetadataRecord};
+use cluster::quota::Mutations;
 use protocol::ids::Uuid;
 use protocol::messages::AbortTransactionRecord;
 use protocol::records::batch::BatchHeader;
@@ -21,10 +22,13 @@ use storage::format::BALLAST;
 use storage::log::{AppendError, Log, Offsets, Stamp};
 
 use crate::partition::records::ReadError;
+use crate::peer::PeerError;
 use crate::promise::{Promise, promise};
 
+pub(crate) mod active;
 mod history;
 mod node;
+pub(crate) mod observer;
 mod quorum_state;
 mod replay;
 pub(crate) mod snapshot;
@@ -126,6 +130,12 @@ pub(crate) enum ControllerError {
     TooOld,
     #[error("the broker stops")]
     Closed,
+    #[error("this broker cannot register with the cluster: {0}")]
+    Registration(String),
+    #[error("no controller decides: {0}")]
+    Unheard(#[from] PeerError),
+    #[error("only the cluster's controllers decide this: {0}")]
+    Forwarded(String),
     #[error("{} {}", .0.code.name(), .0.message.as_deref().unwrap_or(""))]
     Refused(Refused),
 }
@@ -169,9 +179,9 @@ impl Controller {
         let in_transaction = machine.image().is_in_transaction();
         let controller = Self {
             disk: disk.clone(),
-            log,
+            log: log.clone(),
             term,
-            upkeep: Upkeep::begin(disk, node.metadata_log, newest).await?,
+            upkeep: Upkeep::begin(disk, log, node.metadata_log, newest).await?,
             directory_id: if quorum.names_voters() { node.metadata_dir } else { Uuid::ZERO },
             kraft_version: if quorum.names_voters() { KRAFT_VERSION } else { 0 },
             machine: RefCell::new(machine),
@@ -223,8 +233,12 @@ impl Controller {
 
     /// Decides a command, and once its records are durable applies them. The records are for every core. Whoever
     /// asks has the turn, and must not give up half-way.
-    pub(crate) async fn decide(&self, command: Command) -> Result<(Reply, Option<Decided>), ControllerError> {
-        let decision = self.machine.borrow().decide(command);
+    pub(crate) async fn decide(
+        &self,
+        command: Command,
+        mutations: &mut Mutations,
+    ) -> Result<(Reply, Option<Decided>), ControllerError> {
+        let decision = self.machine.borrow().decide(command, mutations);
         if decision.records.is_empty() {
             return Ok((decision.reply, None));
         }

@@ -5,7 +5,7 @@
 //! anew, and clients find their coordinator again, as they do when another broker takes over.
 
 use std::cell::{Cell, Ref, RefCell};
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::future::ready as ready_now;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -24,6 +24,7 @@ use storage::log::{AppendError, Log};
 
 use crate::partition::Partition;
 use crate::partition::transactions::Marker;
+use crate::patience::within;
 use crate::promise::{Promise, promise};
 
 mod loading;
@@ -64,11 +65,13 @@ struct Ready<M> {
 pub(crate) struct Coordinator<M: Machine> {
     partition: Rc<Partition>,
     settings: Arc<M::Settings>,
+    /// How long an answer may wait for other brokers' copies.
+    patience: Option<Duration>,
     image: Rc<RefCell<Image>>,
     state: RefCell<State<M>>,
     next_ticket: Cell<u64>,
     /// Requests that another command answers: a join waits for its group.
-    parked: RefCell<HashMap<Ticket, Promise<Given<M>>>>,
+    parked: RefCell<BTreeMap<Ticket, Promise<Given<M>>>>,
     /// When the clock's next command is due, if ever.
     wakes_at: Cell<Option<Uptime>>,
     clock: MemberClock,
@@ -85,11 +88,13 @@ impl<M: Machine + 'static> Coordinator<M> {
     pub(crate) fn new(
         partition: Rc<Partition>,
         settings: Arc<M::Settings>,
+        patience: Option<Duration>,
         image: Rc<RefCell<Image>>,
     ) -> Rc<Self> {
         let coordinator = Rc::new(Self {
             partition,
             settings,
+            patience,
             image,
             state: RefCell::new(State::Loading(Vec::new())),
             next_ticket: Cell::default(),
@@ -147,7 +152,7 @@ impl<M: Machine + 'static> Coordinator<M> {
         ready.machine.end_transaction(marker.producer.producer_id, marker.is_commit);
         let (this, log) = (self.clone(), ready.log.clone());
         // Order: asked in the turn of the append, or the offsets could be another batch's by then.
-        let durable = log.durable(appended.last_offset + 1);
+        let durable = self.partition.kept(&log, appended.last_offset + 1);
         Box::pin(async move {
             match durable.await {
                 Ok(()) => Ok(()),
@@ -233,19 +238,25 @@ impl<M: Machine + 'static> Coordinator<M> {
             State::Resting(resting, _) => resting.ready.log.clone(),
             _ => return Box::pin(ready_now(Err(LOST))),
         };
-        if end_offset <= log.durable_offset() {
+        if end_offset <= self.partition.high_watermark(&log) {
             return Box::pin(ready_now(Ok(reply)));
         }
         // Order: asked in the turn of the append, or the offsets could be another batch's by then.
-        let (this, durable) = (self.clone(), log.durable(end_offset));
+        let (this, durable) = (self.clone(), self.partition.kept(&log, end_offset));
         let waits = Waits { coordinator: self.clone(), number: self.clock.begin_wait(end_offset, now_ms()) };
+        let patience = self.patience.filter(|_| !self.partition.is_alone());
         Box::pin(async move {
-            let durable = durable.await;
+            let durable = match patience {
+                Some(patience) => within(patience, durable).await,
+                None => Some(durable.await),
+            };
             this.uptime(&log);
             drop(waits);
             match durable {
-                Ok(()) => Ok(reply),
-                Err(error) => {
+                Some(Ok(())) => Ok(reply),
+                // Kafka: another broker may have taken over that this one does not hear of, so clients look for it.
+                None => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
+                Some(Err(error)) => {
                     this.lost(&log, &error.into());
                     Err(LOST)
                 }
@@ -272,7 +283,7 @@ impl<M: Machine + 'static> Coordinator<M> {
     }
 
     fn uptime(&self, log: &Log) -> Uptime {
-        self.clock.at(now_ms(), log.durable_offset())
+        self.clock.at(now_ms(), self.partition.high_watermark(log))
     }
 
     /// Whoever waits is sent away, and nothing more is decided.

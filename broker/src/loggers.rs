@@ -22,6 +22,7 @@ const MODULES: &[&str] = &[
     "millstream::coordinator",
     "millstream::net",
     "millstream::partition",
+    "millstream::security",
     "millstream::server",
     "millstream::shard",
     "reactor",

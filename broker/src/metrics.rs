@@ -10,10 +10,12 @@ pub(crate) mod clients;
 pub(crate) mod exposition;
 pub(crate) mod groups;
 pub(crate) mod histogram;
+pub(crate) mod quotas;
 
 use clients::ClientMetrics;
 use groups::GroupMetrics;
 use histogram::Histogram;
+use quotas::QuotaMetrics;
 
 /// Where requests of an API that does not exist are counted.
 const UNKNOWN_API: i16 = -1;
@@ -47,6 +49,7 @@ pub(crate) struct ApiMetrics {
 pub(crate) struct Metrics {
     apis: RefCell<BTreeMap<i16, ApiMetrics>>,
     pub(crate) connections_refused: Counter,
+    pub(crate) handshakes_failed: Counter,
     /// To another core, for whose partitions they are.
     pub(crate) connections_moved: Counter,
     /// Work sent to another core.
@@ -55,6 +58,7 @@ pub(crate) struct Metrics {
     pub(crate) produced_bytes: Counter,
     pub(crate) produced_records: Counter,
     pub(crate) fetched_bytes: Counter,
+    pub(crate) replicated_bytes: Counter,
     /// By retention.
     pub(crate) deleted_segments: Counter,
     pub(crate) deleted_bytes: Counter,
@@ -66,6 +70,8 @@ pub(crate) struct Metrics {
     /// Of all connections, whatever they said.
     pub(crate) received_bytes: Counter,
     pub(crate) sent_bytes: Counter,
+    /// Of the audit log.
+    pub(crate) audit_lines_dropped: Counter,
     /// From a batch's append until it is on stable storage.
     durable_ns: RefCell<Histogram>,
     flushes: RefCell<Flushes>,
@@ -125,6 +131,11 @@ impl Metrics {
             values: vec![
                 Value::counter("connections_refused", "Connections over a limit", &self.connections_refused),
                 Value::counter(
+                    "tls_handshakes_failed",
+                    "Connections without common keys",
+                    &self.handshakes_failed,
+                ),
+                Value::counter(
                     "connections_moved",
                     "Connections that went to the core they work for",
                     &self.connections_moved,
@@ -134,6 +145,11 @@ impl Metrics {
                 Value::counter("produced_records", "Records appended for clients", &self.produced_records),
                 Value::counter("produced_bytes", "Bytes appended for clients", &self.produced_bytes),
                 Value::counter("fetched_bytes", "Record bytes given to clients", &self.fetched_bytes),
+                Value::counter(
+                    "replicated_bytes",
+                    "Record bytes taken in from leaders",
+                    &self.replicated_bytes,
+                ),
                 Value::counter("deleted_segments", "Segments deleted by retention", &self.deleted_segments),
                 Value::counter(
                     "deleted_bytes",
@@ -154,11 +170,17 @@ impl Metrics {
                 ),
                 Value::counter("received_bytes", "Bytes that came from clients", &self.received_bytes),
                 Value::counter("sent_bytes", "Bytes that went to clients", &self.sent_bytes),
+                Value::counter(
+                    "audit_lines_dropped",
+                    "Lines of the audit log that were not written, since there were too many",
+                    &self.audit_lines_dropped,
+                ),
             ],
             durable_ns: self.durable_ns.borrow().clone(),
             flushes: self.flushes.borrow().clone(),
             groups: GroupMetrics::default(),
             clients: ClientMetrics::default(),
+            quotas: QuotaMetrics::default(),
         }
     }
 }
@@ -172,6 +194,7 @@ pub(crate) struct Snapshot {
     pub(crate) flushes: Flushes,
     pub(crate) groups: GroupMetrics,
     pub(crate) clients: ClientMetrics,
+    pub(crate) quotas: QuotaMetrics,
 }
 
 /// One named number of a snapshot.

@@ -4,3 +4,4 @@ pub(crate) mod connection;
 mod follow;
 pub(crate) mod listener;
 mod replies;
+mod throttle;

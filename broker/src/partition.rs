@@ -18,6 +18,7 @@ use storage::{Error, catalogue};
 pub(crate) mod append;
 pub(crate) mod cuts;
 pub(crate) mod decision;
+pub(crate) mod follow;
 pub(crate) mod home;
 pub(crate) mod late;
 pub(crate) mod leftovers;
@@ -25,6 +26,7 @@ pub(crate) mod moving;
 pub(crate) mod noted;
 pub(crate) mod read;
 pub(crate) mod records;
+pub(crate) mod replica;
 pub(crate) mod settings;
 pub(crate) mod transactions;
 
@@ -32,6 +34,7 @@ use crate::promise::{Promise, promise};
 use decision::Decision;
 use home::Home;
 use moving::Moving;
+use replica::Replica;
 use settings::TopicSettings;
 
 /// Called once the log is open, or cannot be opened.
@@ -48,11 +51,16 @@ enum State {
 /// The longest sleep before it is asked again whether room is short, so that a delay is cut short.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
-/// A partition led by this core.
+/// This broker's copy of a partition.
 pub(crate) struct Partition {
     pub(crate) topic: Rc<str>,
     pub(crate) index: i32,
     pub(crate) leader_epoch: Cell<i32>,
+    is_led: Cell<bool>,
+    /// The log is being cut to what another leader has.
+    is_cut: Cell<bool>,
+    /// None as long as nobody else has it.
+    replica: RefCell<Option<Rc<Replica>>>,
     pub(crate) settings: RefCell<Rc<TopicSettings>>,
     dir: LogDir,
     /// Another one when it has moved.
@@ -78,6 +86,9 @@ impl Partition {
             topic: Rc::from(dir.topic.as_str()),
             index: dir.partition,
             leader_epoch: Cell::new(leader_epoch),
+            is_led: Cell::new(true),
+            is_cut: Cell::new(false),
+            replica: RefCell::default(),
             settings: RefCell::new(settings),
             dir,
             home: RefCell::new(home),
@@ -101,7 +112,7 @@ impl Partition {
     /// Where consumers can read to, without opening the log for it.
     pub(crate) fn known_end_offset(&self) -> Option<i64> {
         match &*self.state.borrow() {
-            State::Open(log) => Some(Self::high_watermark(log)),
+            State::Open(log) => Some(self.high_watermark(log)),
             State::Closed(known) => Some(known.as_ref().map_or(0, |known| known.recovery.offset)),
             State::Opening(_) | State::Offline(_) => None,
         }
@@ -149,6 +160,9 @@ impl Partition {
             }
             Err(error) => {
                 tracing::error!(partition = %self.dir, %error, "log cannot be opened; the partition is offline");
+                if !self.is_alone() && matches!(error, Error::Corrupt { .. } | Error::Short { .. }) {
+                    (self.home().cluster.repair)(self.clone());
+                }
                 State::Offline(error.clone())
             }
         };
@@ -159,6 +173,9 @@ impl Partition {
     fn serve(&self, state: State, opened: &Result<Rc<Log>, Error>) {
         self.moving.rests.set(false);
         let State::Opening(waiting) = self.state.replace(state) else { unreachable!("opened once") };
+        if let Ok(log) = opened {
+            self.begin_replica(log);
+        }
         for then in waiting {
             then(opened);
         }
@@ -181,7 +198,7 @@ impl Partition {
         let ends_early = cuts::tell(&log);
         if given_up || ends_early {
             // Order: before others get those offsets, and before commit log and catalogue forget who had them.
-            (home.start_leader_epoch)(self.clone()).await?;
+            (home.cluster.start_leader_epoch)(self.clone()).await?;
         }
         home.left.borrow_mut().remove(&(self.dir.topic_id, self.dir.partition));
         if let Some(commit_log) = &*home.commit_log.borrow() {
@@ -190,8 +207,10 @@ impl Partition {
         if given_up && let Err(error) = log.disown_left().await {
             tracing::warn!(partition = %self.dir, %error, "what was given up may come back after a crash");
         }
-        // Kafka: a leader's epoch begins with its leadership, not with its first batch.
-        log.assign_epoch(self.leader_epoch.get());
+        if self.is_led.get() {
+            // Kafka: a leader's epoch begins with its leadership, not with its first batch.
+            log.assign_epoch(self.leader_epoch.get());
+        }
         if log.end_offset() != known_end {
             home.recovered.set(true);
         }
@@ -210,14 +229,17 @@ impl Partition {
     }
 
     /// One line when the log takes nothing more because something failed, whoever meets it first.
-    fn tell_of_fence(&self, log: &Rc<Log>) {
-        let (failed, dir, home) = (log.failed(), self.dir.clone(), self.home());
+    fn tell_of_fence(self: &Rc<Self>, log: &Rc<Log>) {
+        let (failed, this, home) = (log.failed(), self.clone(), self.home());
         let telling = async move {
             // Of a directory that fails, one line tells of all its logs.
             if let Some(error) = failed.await
                 && !home.fails().await
             {
-                tracing::error!(partition = %dir, %error, "records are refused until the broker is started again");
+                tracing::error!(partition = %this.dir, %error, "records are refused until the broker is started again");
+                if !this.is_alone() {
+                    (home.cluster.repair)(this);
+                }
             }
         };
         host().spawn(Class::Background, Box::pin(telling));
@@ -237,6 +259,7 @@ impl Partition {
                     let began_ns = host().now_ns();
                     let flushed = log.flush_once().await;
                     this.home().metrics.flushed(flushed, host().now_ns() - began_ns);
+                    this.advance();
                     this.home().commit_log_upkeep();
                     this.upkeep(&log);
                 }
@@ -339,12 +362,24 @@ impl Partition {
     /// The topic is gone: the folder is set aside, durably. It is emptied in small steps in the background.
     pub(crate) async fn delete(self: Rc<Self>) {
         self.forget_move();
+        self.end_replica();
         self.tell_decision(Err(decision::topic_is_deleted()));
         match self.set_aside().await {
             Ok(Some(removal)) => host().spawn(Class::Background, Box::pin(leftovers::remove(removal))),
             Ok(None) => {}
             Err(error) => tracing::error!(partition = %self.dir, %error, "log cannot be deleted"),
         }
+    }
+
+    /// The log begins anew, empty; what it had is out of the way.
+    pub(crate) async fn begin_anew(self: &Rc<Self>) -> Result<(), Error> {
+        if let Some(removal) = self.set_aside().await? {
+            host().spawn(Class::Background, Box::pin(leftovers::remove(removal)));
+        }
+        self.forget();
+        self.home().left.borrow_mut().remove(&(self.dir.topic_id, self.dir.partition));
+        *self.state.borrow_mut() = State::Closed(None);
+        Ok(())
     }
 
     /// Sets the folder aside under a name that no start takes for a partition.

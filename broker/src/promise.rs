@@ -4,7 +4,10 @@ use std::cell::RefCell;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::mpsc;
 use std::task::{Context, Poll, Waker};
+
+use reactor::host;
 
 struct Slot<T> {
     value: Option<T>,
@@ -20,6 +23,13 @@ pub(crate) struct Promised<T>(Rc<RefCell<Slot<T>>>);
 pub(crate) fn promise<T>() -> (Promise<T>, Promised<T>) {
     let slot = Rc::new(RefCell::new(Slot { value: None, waker: None }));
     (Promise(slot.clone()), Promised(slot))
+}
+
+/// Has a helper thread do what takes long, and gives what comes of it.
+pub(crate) async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let (said, heard) = mpsc::channel();
+    host().offload(Box::new(move || said.send(work()).expect("its other end waits"))).await;
+    heard.try_recv().expect("the work has ended")
 }
 
 impl<T> Promise<T> {

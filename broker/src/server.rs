@@ -1,16 +1,18 @@
 //! Starts in order (data directory, cores, ports, metadata, clients, control thread), stops in reverse.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::future::ready;
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Barrier, Mutex, mpsc};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
 
 use cluster::data_dirs::DataDir;
 use cluster::groups::Groups;
 use cluster::transactions::Transactions;
+use protocol::ids::Uuid;
 use reactor::{Handle, Plan, host};
 use storage::disk::{Class, LocalFuture};
 
@@ -19,17 +21,25 @@ use crate::config::Config;
 use crate::controller::{Controller, ControllerError, Epochs, Node, Replayed};
 use crate::metrics::Metrics;
 use crate::net::listener::{accept_all, open};
-use crate::partition::home::{Home, Place};
+use crate::partition::home::{Cluster, Home, Place};
 use crate::partition::leftovers;
 use crate::shard::catalogues::LastStop;
+use crate::shard::member::alter_partition::propose;
+use crate::shard::repair::repair;
 use crate::shard::{self, Shard, chores, here, leader_epochs, unsynced};
+use crate::transport::stores::StoreError;
 
 mod ballast;
 pub(crate) mod banner;
 pub(crate) mod data_dirs;
 pub(crate) mod dir_lock;
 mod judgement;
+mod keys;
+mod membership;
 mod signals;
+pub mod simulated;
+
+use keys::AllKeys;
 
 /// What a process ends with that failed.
 const FAILED: i32 = 1;
@@ -41,6 +51,8 @@ pub(crate) enum ServerError {
     DataDir(String),
     #[error("cannot listen on {address}: {source}")]
     Listen { address: String, source: io::Error },
+    #[error("listener {listener}: {source}")]
+    Keys { listener: String, source: StoreError },
     #[error("{0}")]
     Machine(#[from] io::Error),
     #[error("metadata log: {0}")]
@@ -56,7 +68,11 @@ struct Start {
     places: Vec<Place>,
     /// The index of the directory with the metadata log.
     metadata_log: usize,
-    cores_ready: Barrier,
+    /// Sees to the room that is put by there.
+    ballast: fn(&Path),
+    keys: AllKeys,
+    /// How many cores have their shard.
+    cores_ready: AtomicUsize,
     /// Clients are let in: from here on a stop is one in order.
     is_open: Arc<AtomicBool>,
     /// Core 0 tells the starting thread that clients can come, or why not.
@@ -73,7 +89,8 @@ struct Listening {
 }
 
 /// Runs the broker until it is told to stop.
-pub(crate) fn run(config: Config) -> Result<(), ServerError> {
+pub(crate) fn run(mut config: Config) -> Result<(), ServerError> {
+    let keys = AllKeys::read(&mut config)?;
     let config = Arc::new(config);
     signals::outlive_file_size_limit()?;
     let mut dirs = data_dirs::prepare(&config)?;
@@ -83,12 +100,14 @@ pub(crate) fn run(config: Config) -> Result<(), ServerError> {
     let (started, when_started) = mpsc::channel();
     let is_open = Arc::new(AtomicBool::new(false));
     let start = Arc::new(Start {
-        cores_ready: Barrier::new(plan.cores.len()),
+        ballast: ballast::look_after,
+        cores_ready: AtomicUsize::new(0),
         cluster_id: dirs.cluster_id.clone(),
         dirs: Mutex::new(std::mem::take(&mut dirs.found)),
         places,
         metadata_log: dirs.metadata_log,
         config: config.clone(),
+        keys,
         is_open: is_open.clone(),
         started,
     });
@@ -116,20 +135,30 @@ pub(crate) fn run(config: Config) -> Result<(), ServerError> {
 /// Tells every core to stop serving. Called from any thread, any number of times.
 fn stop(handle: &Handle) {
     for core in 0..handle.cores() {
-        handle.send(core, Box::new(|| here().begin_closing()));
+        handle.send(core, Box::new(|| membership::begin_closing(&here())));
     }
 }
+
+const CLUSTER: Cluster = Cluster { start_leader_epoch: leader_epochs::start, propose_isr: propose, repair };
 
 /// What one core runs, from start to stop.
 async fn core(start: Arc<Start>) {
     let metrics = Rc::new(Metrics::default());
-    let homes = Home::all(&start.config, &start.places, &metrics, leader_epochs::start);
+    let homes = Home::all(&start.config, &start.places, &metrics, CLUSTER);
     let shard = Rc::new(Shard::new(start.config.clone(), &start.cluster_id, homes, metrics));
+    *shard.keys.borrow_mut() = start.keys.of_listeners.clone();
+    *shard.credentials.borrow_mut() = start.keys.to_brokers.clone();
     shard::set_here(&shard);
-    // Blocking: no job may reach a core before its shard is set, and nothing else runs yet.
-    start.cores_ready.wait();
+    // Order: no job may reach a core before its shard is set.
+    start.cores_ready.fetch_add(1, Ordering::AcqRel);
+    while start.cores_ready.load(Ordering::Acquire) < shard.cores {
+        host().breathe().await;
+    }
     if shard.core == 0 {
-        let opened = lead(&shard, &start).await;
+        let opened = match shard.config.membership.is_some() {
+            true => membership::join(&shard, &start).await,
+            false => lead(&shard, &start).await,
+        };
         let failed = opened.is_err();
         let _ = start.started.send(opened);
         if failed {
@@ -160,7 +189,7 @@ async fn lead(shard: &Rc<Shard>, start: &Start) -> Result<Vec<Listening>, Server
     let log_dirs = shard.homes.iter().filter(|home| home.place.is_log_dir).count();
     let judged = judgement::judge(shard, &mut dirs[..log_dirs], found.image()).await?;
     // Order: up to here a start that is refused has changed nothing. From here on a crash is a crash, and room is needed.
-    ballast::look_after(&start.places[start.metadata_log].path);
+    (start.ballast)(&start.places[start.metadata_log].path);
     judgement::settle(shard, &dirs, &judged).await.map_err(storage)?;
     node.metadata_dir = metadata_home.directory_id.get();
     node.directory_ids = judged.ids;
@@ -168,7 +197,7 @@ async fn lead(shard: &Rc<Shard>, start: &Start) -> Result<Vec<Listening>, Server
     let (controller, replayed) = Controller::lead(found, &node).await.map_err(metadata)?;
     let epochs = controller.epochs();
     tracing::info!(epoch = epochs.current, ours_since = epochs.ours_since, "leads the metadata log");
-    end_with(&controller);
+    end_with(controller.failed());
     let removed = replayed.removed_topics();
     // Order: what is noted of a log counts only where the metadata says that it lies.
     shard.publish_replayed(replayed).await;
@@ -178,10 +207,7 @@ async fn lead(shard: &Rc<Shard>, start: &Start) -> Result<Vec<Listening>, Server
     let left_behind = unsynced::left_behind(&shard.homes).await.map_err(storage)?;
     shard.take_office(controller, &node, judged.assignments, left_behind).await.map_err(metadata)?;
     unsynced::begin(&shard.homes).await.map_err(storage)?;
-    for home in &shard.homes {
-        let cleared = leftovers::clear(home.disk.clone(), &removed).await;
-        cleared.map_err(|error| ServerError::DataDir(error.to_string()))?;
-    }
+    clear_leftovers(shard, &removed).await?;
     let open = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
         shard.own_coordinators::<Groups>();
         shard.own_coordinators::<Transactions>();
@@ -195,14 +221,22 @@ async fn lead(shard: &Rc<Shard>, start: &Start) -> Result<Vec<Listening>, Server
     Ok(listening)
 }
 
+/// What earlier runs had set aside, or had no time to.
+async fn clear_leftovers(shard: &Shard, removed: &HashMap<String, Vec<Uuid>>) -> Result<(), ServerError> {
+    for home in &shard.homes {
+        let cleared = leftovers::clear(home.disk.clone(), removed).await;
+        cleared.map_err(|error| ServerError::DataDir(error.to_string()))?;
+    }
+    Ok(())
+}
+
 /// Without its metadata log no broker goes on.
-fn end_with(controller: &Controller) {
-    let failed = controller.failed();
+fn end_with(failed: LocalFuture<'static, Option<storage::Error>>) {
     let watching = async move {
         if let Some(error) = failed.await {
             // Kafka: halts.
             tracing::error!(%error, "the metadata log has failed: the broker ends");
-            std::process::exit(FAILED);
+            host().exit(FAILED);
         }
     };
     host().spawn(Class::Background, Box::pin(watching));
@@ -294,7 +328,7 @@ async fn close(shard: &Rc<Shard>) {
     });
     let closed: Vec<_> = closing.await.into_iter().flatten().collect();
     let broker_epoch = shard.broker_epoch();
-    if shard.controller.borrow().is_some() {
+    if shard.controller.borrow().is_some() || membership::leave(shard).await {
         shard.leave_office().await;
         if let Err(error) = shard.seal(&closed, broker_epoch).await {
             tracing::error!(%error, "the stop is not marked clean; the next start recovers");

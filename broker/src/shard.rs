@@ -7,23 +7,29 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::data_dirs::Assignment;
 use cluster::groups::Groups;
 use cluster::metadata::Image;
 use cluster::transactions::Transactions;
+use foldhash::fast::FixedState;
 use protocol::fetch::FetchResponseWriter;
 use protocol::ids::Uuid;
 use reactor::{Listener, host};
 use tokio::sync::Mutex;
 
+use crate::config::connections::ConnectionLimits;
 use crate::config::{Config, Live};
 use crate::controller::Controller;
 use crate::metrics::Metrics;
 use crate::partition::Partition;
 use crate::partition::home::Home;
 use crate::partition::settings::TopicSettings;
+use crate::peer::Credentials;
 use crate::promise::{Promise, promise};
 use crate::telemetry::Telemetry;
 
+pub(crate) mod access;
+mod brokers;
 pub(crate) mod budget;
 pub(crate) mod catalogues;
 pub(crate) mod checkpoints;
@@ -35,38 +41,58 @@ pub(crate) mod connections;
 pub(crate) mod coordinators;
 pub(crate) mod core_nodes;
 pub(crate) mod creation;
+pub(crate) mod dealt;
 mod failures;
 pub(crate) mod fetch_sessions;
+pub(crate) mod following;
 pub(crate) mod groups;
+pub(crate) mod jwks;
+pub(crate) mod keys;
 pub(crate) mod leader_epochs;
 pub(crate) mod log_dirs;
+mod logins;
 pub(crate) mod mailbox;
+pub(crate) mod member;
 pub(crate) mod moves;
 pub(crate) mod offsets;
 pub(crate) mod partitions;
 pub(crate) mod placement;
 pub(crate) mod producer_ids;
 pub(crate) mod publish;
+pub(crate) mod quotas;
 pub(crate) mod reads;
+pub(crate) mod repair;
+mod replicas;
 pub(crate) mod retention;
 pub(crate) mod scatter;
 mod telemetry;
+pub(crate) mod timed;
+pub(crate) mod tokens;
 pub(crate) mod transactions;
 pub(crate) mod unsynced;
 pub(crate) mod verifying;
 pub(crate) mod whole_metadata;
 
+use access::audit::Audit;
+use brokers::Brokers;
 use budget::ReadBudget;
 use cleaning::Cleaning;
-use connections::{Connections, Dealt};
+use connections::Connections;
 use coordinators::Coordinators;
 use creation::Told;
+use dealt::Dealt;
 use fetch_sessions::Sessions;
+use following::Following;
+use jwks::JwksOfListeners;
+use keys::Keys;
 use mailbox::Mailbox;
+use member::Member;
 use moves::Moves;
 pub(crate) use placement::PartitionId;
 use producer_ids::ProducerIds;
+use quotas::Quotas;
 use reads::Waiting;
+use tokens::TokenCredentials;
 use verifying::Verifying;
 use whole_metadata::WholeMetadata;
 
@@ -80,7 +106,8 @@ pub(crate) struct Shard {
     /// This core's copy of what the cluster has decided; every core applies the same records.
     pub(crate) image: Rc<RefCell<Image>>,
     pub(crate) whole_metadata: WholeMetadata,
-    pub(crate) partitions: RefCell<foldhash::HashMap<PartitionId, Rc<Partition>>>,
+    /// In the same order in every run that has the same ids, which nobody but the controller chooses.
+    pub(crate) partitions: RefCell<HashMap<PartitionId, Rc<Partition>, FixedState>>,
     /// Settings of topics, each worked out when one of its partitions is first asked for.
     pub(crate) topic_settings: RefCell<HashMap<Uuid, Rc<TopicSettings>>>,
     /// Those for partitions first.
@@ -90,13 +117,28 @@ pub(crate) struct Shard {
     pub(crate) connections: Connections,
     /// Sockets of this core, each with the index of its listener, until clients are let in.
     pub(crate) bound: RefCell<Vec<(usize, Rc<dyn Listener>)>>,
+    pub(crate) keys: RefCell<Keys>,
+    /// For other brokers.
+    pub(crate) credentials: RefCell<Credentials>,
     /// Core 0 deals connections and runs the controller; elsewhere these stay empty.
     pub(crate) dealt: RefCell<Dealt>,
+    connection_limits: RefCell<ConnectionLimits>,
     pub(crate) controller: RefCell<Option<Rc<Controller>>>,
+    /// Core 0, where the controllers are other nodes.
+    member: RefCell<Option<Rc<Member>>>,
     /// Core 0: this broker has registered, and may lead.
     is_in_office: Cell<bool>,
+    /// What other brokers lead, of which this core has copies.
+    following: Following,
+    /// They are followed, and it is known what is led here.
+    has_replicas: Cell<bool>,
+    /// Copies whose directory this broker chose, and the controller is to hear of.
+    unassigned: RefCell<Vec<Assignment>>,
+    jwks: JwksOfListeners,
+    token_credentials: TokenCredentials,
     pub(crate) mailbox: Mailbox,
     pub(crate) metrics: Rc<Metrics>,
+    pub(crate) quotas: Quotas,
     pub(crate) read_budget: ReadBudget,
     pub(crate) sessions: RefCell<Sessions>,
     pub(crate) reads: Waiting,
@@ -107,10 +149,13 @@ pub(crate) struct Shard {
     pub(crate) groups: Coordinators<Groups>,
     pub(crate) transactions: Coordinators<Transactions>,
     pub(crate) verifying: Verifying,
+    /// Other ones.
+    brokers: Brokers,
     pub(crate) cleaning: Cleaning,
     /// Clients of this core that push their metrics.
     pub(crate) telemetry: RefCell<Telemetry>,
     moves: Moves,
+    audit: Rc<Audit>,
     /// Topics that clients ask for in vain.
     uncreated: Told,
     /// When the catalogues were last written.
@@ -145,11 +190,21 @@ impl Shard {
             places: RefCell::default(),
             connections: Connections::default(),
             bound: RefCell::default(),
+            keys: RefCell::default(),
+            credentials: RefCell::default(),
             dealt: RefCell::new(Dealt::new(cores)),
+            connection_limits: RefCell::new(config.connection_limits.clone()),
             controller: RefCell::new(None),
+            member: RefCell::new(None),
             is_in_office: Cell::new(false),
+            following: Following::default(),
+            has_replicas: Cell::new(false),
+            unassigned: RefCell::default(),
+            jwks: JwksOfListeners::default(),
+            token_credentials: TokenCredentials::default(),
             mailbox: Mailbox::default(),
             metrics,
+            quotas: Quotas::new(config.quotas),
             read_budget: ReadBudget::new(config.queued_max_request_bytes / cores),
             sessions: RefCell::new(Sessions::new(
                 host.core(),
@@ -162,10 +217,12 @@ impl Shard {
             groups: Coordinators::new(config.groups.clone()),
             transactions: Coordinators::new(config.transactions),
             verifying: Verifying::default(),
+            brokers: Brokers::default(),
             live: Cell::new(config.live),
             cleaning: Cleaning::new(config.live.log_cleaner),
             telemetry: RefCell::default(),
             moves: Moves::default(),
+            audit: Rc::default(),
             uncreated: Told::default(),
             checkpointed_ns: Cell::new(host.now_ns()),
             checkpoints: Cell::new(0),
@@ -256,4 +313,9 @@ pub(crate) fn here() -> Rc<Shard> {
 /// Makes this the core's shard, once, at its start.
 pub(crate) fn set_here(shard: &Rc<Shard>) {
     HERE.with(|slot| *slot.borrow_mut() = Some(shard.clone()));
+}
+
+/// Exchanges it: a simulator's thread is each core in turn.
+pub(crate) fn swap_here(other: &mut Option<Rc<Shard>>) {
+    HERE.with(|slot| std::mem::swap(&mut *slot.borrow_mut(), other));
 }

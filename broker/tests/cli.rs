@@ -70,6 +70,38 @@ fn cores_are_shown_with_what_they_get_of_their_cpus() {
 }
 
 #[test]
+fn a_cluster_of_one_is_whole_and_has_nothing_to_move() {
+    let broker = Broker::start("cluster");
+    broker.says(&["topic", "create", "orders", "--partitions", "3"], "");
+    let shown = broker.says(&["cluster", "status"], "");
+    let row = format!("1\t{}\t-\tup\t3\t3\t", broker.address);
+    assert!(shown.contains(&row) && shown.contains("1\tleader\t0\t"), "{shown}");
+    assert!(shown.ends_with("\nNothing is wrong.\n"), "{shown}");
+    let listing: Value = serde_json::from_str(&broker.says(&["cluster", "status", "--json"], "")).unwrap();
+    let empty = Value::Array(Vec::new());
+    assert_eq!((&listing["wrong"], &listing["partitions"], &listing["moving"]), (&empty, &empty, &empty));
+    assert_eq!((&listing["brokers"][0]["leads"], &listing["controllers"]["leader"]), (&3.into(), &1.into()));
+
+    assert_eq!(broker.says(&["cluster", "balance"], ""), "The load is spread well: nothing is to move.\n");
+    let there = broker.says(&["cluster", "move", "orders:0,2", "--to", "1"], "");
+    assert_eq!(there, "Everything is there already.\n");
+    assert_eq!(broker.says(&["cluster", "balance", "--json"], ""), "{\"version\":1,\"moves\":[]}\n");
+    assert_eq!(broker.says(&["cluster", "move", "--cancel"], ""), "Nothing is under way.\n");
+    for (arguments, code, why) in [
+        (&["cluster", "move", "orders", "--to", "2"][..], 1, "there is no broker 2"),
+        (&["cluster", "move", "orders:7", "--to", "1"], 1, "topic orders has no partition 7"),
+        (&["cluster", "move", "payments", "--to", "1"], 1, "there is no topic payments"),
+        (&["cluster", "move", "orders", "--to", "1,1", "--replicas", "2"], 1, "has to lie on 2 brokers"),
+        (&["cluster", "balance", "--without", "1"], 1, "has to lie on 1 broker"),
+        (&["cluster", "balance", "--without", "2"], 1, "there is no broker 2"),
+        (&["cluster", "move", "orders"], 2, "--to"),
+        (&["cluster", "move", "orders:x", "--to", "1"], 2, "such as orders:0,3"),
+    ] {
+        fails(&broker.run(arguments, b""), code, why);
+    }
+}
+
+#[test]
 fn settings_of_what_runs_are_shown_and_changed() {
     let broker = Broker::start("settings");
     broker.says(&["topic", "create", "orders"], "");
@@ -321,6 +353,29 @@ fn what_comes_later_is_sent_and_shown_as_it_comes() {
 }
 
 #[test]
+fn acls_are_added_shown_tried_and_removed() {
+    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let broker = Broker::start_with(Folder::new("acls"), &[authorizer, "super.users=User:ANONYMOUS"]);
+    let rule = ["--allow-principal", "User:shop", "--operation", "read", "--topic", "orders"];
+    let added = broker.says(&[&["acl", "add"], &rule[..]].concat(), "");
+    assert_eq!(added, "added ALLOW User:shop READ on TOPIC:LITERAL:orders\n");
+    let deny = ["acl", "add", "--deny-principal", "User:*", "--deny-host", "10.0.0.7", "--topic", "*"];
+    broker.says(&deny, "");
+    let listed = broker.says(&["acl", "list", "--principal", "User:shop"], "");
+    let heads = "RESOURCE\tNAME\tPATTERN\tPRINCIPAL\tHOST\tOPERATION\tPERMISSION\n";
+    assert_eq!(listed, format!("{heads}TOPIC\torders\tLITERAL\tUser:shop\t*\tREAD\tALLOW\n"));
+    let test = ["acl", "test", "--principal", "User:shop", "--topic", "orders", "--operation"];
+    let allowed = broker.says(&[&test[..], &["describe"]].concat(), "");
+    assert!(allowed.starts_with("allowed: User:shop DESCRIBE on TOPIC:orders: ALLOW "), "{allowed}");
+    fails(&broker.run(&[&test[..], &["write"]].concat(), b""), 1, "no ACL allows it");
+    fails(&broker.run(&[&test[..], &["read", "--host", "10.0.0.7"]].concat(), b""), 1, ": DENY User:* from");
+    fails(&broker.run(&["acl", "remove"], b""), 2, "every ACL");
+    let removed = broker.says(&[&["acl", "remove"], &rule[..]].concat(), "");
+    assert_eq!(removed, "removed ALLOW User:shop READ on TOPIC:LITERAL:orders\n");
+    fails(&broker.run(&[&["acl", "remove"], &rule[..]].concat(), b""), 1, "there is no such ACL");
+}
+
+#[test]
 fn completions_and_help_are_there_for_everything() {
     for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
         let completions = run(&["completions", shell], b"");
@@ -334,6 +389,10 @@ fn completions_and_help_are_there_for_everything() {
         &["topic", "list"],
         &["topic", "describe"],
         &["topic", "delete"],
+        &["acl", "add"],
+        &["acl", "list"],
+        &["acl", "test"],
+        &["acl", "remove"],
         &["produce"],
         &["consume"],
         &["log", "dump"],

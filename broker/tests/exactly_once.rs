@@ -17,6 +17,15 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use process::Server;
+use protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use protocol::messages::{
+    AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, EndTxnRequest, EndTxnResponse, FindCoordinatorRequest,
+    FindCoordinatorResponse, InitProducerIdRequest, InitProducerIdResponse, OffsetFetchRequest,
+    OffsetFetchResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+};
 use random::Random;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -71,6 +80,105 @@ fn what_is_transformed_in_transactions_is_there_once_whatever_is_killed() {
     stopping.store(true, Ordering::Relaxed);
     workers.into_iter().for_each(|worker| worker.join().expect("a worker that goes on whatever happens"));
     check(&server.bootstrap(), committed.load(Ordering::Relaxed));
+}
+
+/// A client whose answer was lost repeats its commit, and may meet the end of the transaction.
+#[test]
+fn offsets_that_come_late_never_stay_pending() {
+    const ROUNDS: i64 = 400;
+    let server = Server::start("late-offsets", &["--shards", "2"]);
+    let mut ending = Wire::connect(server.address());
+    ending.create_topic(INPUT, 1);
+    let id = GROUP.to_owned();
+    for key_type in [0, 1] {
+        let request = FindCoordinatorRequest { key: id.clone(), key_type, ..Default::default() };
+        until_settled(|| {
+            let answer: FindCoordinatorResponse = ending.ask(3, &request);
+            (answer.error_code, ())
+        });
+    }
+    let request = InitProducerIdRequest {
+        transactional_id: Some(id.clone()),
+        transaction_timeout_ms: 60_000,
+        ..InitProducerIdRequest::default()
+    };
+    let (producer_id, producer_epoch) = until_settled(|| {
+        let answer: InitProducerIdResponse = ending.ask(2, &request);
+        (answer.error_code, (answer.producer_id, answer.producer_epoch))
+    });
+
+    for offset in 0..ROUNDS {
+        let request = AddOffsetsToTxnRequest {
+            transactional_id: id.clone(),
+            producer_id,
+            producer_epoch,
+            group_id: GROUP.to_owned(),
+        };
+        until_settled(|| {
+            let answer: AddOffsetsToTxnResponse = ending.ask(3, &request);
+            (answer.error_code, ())
+        });
+        let commit = commit_of(offset, producer_id);
+        until_settled(|| (commit_offsets(&mut ending, &commit), ()));
+        let mut repeating = Wire::connect(server.address());
+        let repeated =
+            thread::spawn(move || (0..8).map(|_| commit_offsets(&mut repeating, &commit)).collect());
+        thread::sleep(Duration::from_micros(offset as u64 % 20 * 50));
+        let request =
+            EndTxnRequest { transactional_id: id.clone(), producer_id, producer_epoch, committed: true };
+        let ended: EndTxnResponse = ending.ask(4, &request);
+        assert_eq!(ended.error_code, 0);
+        let repeated: Vec<i16> = repeated.join().expect("an answer each");
+        let stable = until_settled(|| stable_offset(&mut ending));
+        assert_eq!(stable, offset, "the repeated ones were answered with {repeated:?}");
+    }
+}
+
+/// Asks again while what was decided is still being written.
+fn until_settled<T>(mut ask: impl FnMut() -> (i16, T)) -> T {
+    let began = Instant::now();
+    loop {
+        let (error, answer) = ask();
+        if error == 0 {
+            return answer;
+        }
+        assert!(began.elapsed() < PATIENCE, "error {error} for {PATIENCE:?}");
+        thread::sleep(Duration::from_millis(1));
+    }
+}
+
+fn commit_of(offset: i64, producer_id: i64) -> TxnOffsetCommitRequest {
+    let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset: offset, ..Default::default() }];
+    TxnOffsetCommitRequest {
+        transactional_id: GROUP.to_owned(),
+        group_id: GROUP.to_owned(),
+        producer_id,
+        topics: vec![TxnOffsetCommitRequestTopic {
+            name: INPUT.to_owned(),
+            partitions,
+            ..Default::default()
+        }],
+        ..TxnOffsetCommitRequest::default()
+    }
+}
+
+fn commit_offsets(wire: &mut Wire, commit: &TxnOffsetCommitRequest) -> i16 {
+    let answer: TxnOffsetCommitResponse = wire.ask(3, commit);
+    answer.topics[0].partitions[0].error_code
+}
+
+/// Error and offset, for one who wants no offset that a transaction may still change.
+fn stable_offset(wire: &mut Wire) -> (i16, i64) {
+    let topic = OffsetFetchRequestTopic { name: INPUT.to_owned(), partition_indexes: vec![0] };
+    let request = OffsetFetchRequest {
+        group_id: GROUP.to_owned(),
+        topics: Some(vec![topic]),
+        require_stable: true,
+        ..OffsetFetchRequest::default()
+    };
+    let answer: OffsetFetchResponse = wire.ask(7, &request);
+    let partition = &answer.topics[0].partitions[0];
+    (partition.error_code, partition.committed_offset)
 }
 
 fn until_committed(server: &mut Server, committed: &AtomicU64) {

@@ -32,6 +32,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} partitions have no leader"
 
+      - alert: MillstreamUnderMinIsr
+        expr: sum by (instance) (millstream_under_min_isr_partitions) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} partitions have too few replicas in sync, and refuse acks=all"
+
+      # A broker that is restarted is back by then.
+      - alert: MillstreamUnderReplicated
+        expr: sum by (instance) (millstream_under_replicated_partitions) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: of {{ $value }} partitions not all replicas are in sync"
+
       # Half a second is a hundred times what a sound disk takes.
       - alert: MillstreamDiskSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(millstream_flush_seconds_bucket[5m]))) > 0.5

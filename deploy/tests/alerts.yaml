@@ -14,6 +14,10 @@ tests:
       - {series: 'millstream_offline_partitions{instance="a", core="0"}', values: 0x480}
       - {series: 'millstream_offline_partitions{instance="b", core="0"}', values: 0x59 1x420}
       - {series: 'millstream_offline_partitions{instance="b", core="1"}', values: 0x59 2x420}
+      - {series: 'millstream_under_min_isr_partitions{instance="a", core="0"}', values: 0x480}
+      - {series: 'millstream_under_min_isr_partitions{instance="b", core="0"}', values: 0x59 2x420}
+      - {series: 'millstream_under_replicated_partitions{instance="a", core="0"}', values: 0x59 1x5 0x415}
+      - {series: 'millstream_under_replicated_partitions{instance="b", core="0"}', values: 0x59 4x420}
       - {series: 'millstream_flush_seconds_bucket{instance="a", core="0", le="0.5"}', values: 0+100x480}
       - {series: 'millstream_flush_seconds_bucket{instance="a", core="0", le="1.0"}', values: 0+100x480}
       - {series: 'millstream_flush_seconds_bucket{instance="a", core="0", le="+Inf"}', values: 0+100x480}
@@ -64,6 +68,18 @@ tests:
         exp_alerts:
           - exp_labels: {instance: b, severity: critical}
             exp_annotations: {summary: "b: 3 partitions have no leader"}
+      - {alertname: MillstreamUnderMinIsr, eval_time: 60m, exp_alerts: []}
+      - alertname: MillstreamUnderMinIsr
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: critical}
+            exp_annotations: {summary: "b: 2 partitions have too few replicas in sync, and refuse acks=all"}
+      - {alertname: MillstreamUnderReplicated, eval_time: 68m, exp_alerts: []}
+      - alertname: MillstreamUnderReplicated
+        eval_time: 72m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations: {summary: "b: of 4 partitions not all replicas are in sync"}
       - {alertname: MillstreamDiskSlow, eval_time: 8m, exp_alerts: []}
       - alertname: MillstreamDiskSlow
         eval_time: 20m

@@ -18,7 +18,7 @@ from_packages() {
   # What was built from git must not be taken for it.
   for name in "${ours[@]}" broker; do rm -rf "$CARGO_TARGET_DIR/release/.fingerprint/$name-"*; done
   # A lock file would be made of strangers' crates of the same names.
-  (cd "$root" && cargo package --no-verify --exclude-lockfile "${ours[@]/#/--package=}" --package=broker) || return
+  (cd "$root" && cargo package --no-verify --exclude-lockfile --allow-dirty "${ours[@]/#/--package=}" --package=broker) || return
   for name in "${ours[@]}" broker; do tar -C "$scratch" -xzf "$scratch/target/package/$name-"*.crate || return; done
   for name in "${ours[@]}"; do where+=(--config "patch.crates-io.$name.path='$(echo "$scratch/$name-"*)'"); done
   (cd "$scratch/home" && cargo install "${where[@]}" --path "$(echo "$scratch/broker-"*)" --root "$scratch/packaged") && works "$scratch/packaged"

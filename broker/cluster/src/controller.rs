@@ -8,13 +8,17 @@ mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_user_scram_credentials;
 mod assign_replicas_to_dirs;
+mod create_acls;
+mod create_delegation_token;
 mod create_partitions;
 mod create_topics;
+mod delete_acls;
 mod delete_topics;
 mod elect_leaders;
 mod election;
 mod placement;
 mod register_broker;
+mod renew_delegation_token;
 mod spread;
 mod start_leader_epoch;
 mod take_dirs_offline;
@@ -33,20 +37,25 @@ use protocol::ids::Uuid;
 use protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AlterPartitionReassignmentsRequest,
     AlterPartitionReassignmentsResponse, AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
-    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, CreatePartitionsResponse,
-    CreateTopicsResponse, DeleteTopicsResponse, ElectLeadersRequest, ElectLeadersResponse,
-    PartitionChangeRecord, PartitionRecord, UpdateFeaturesResponse,
+    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, CreateAclsResponse, CreatePartitionsResponse,
+    CreateTopicsResponse, DelegationTokenRecord, DeleteAclsRequest, DeleteAclsResponse, DeleteTopicsResponse,
+    ElectLeadersRequest, ElectLeadersResponse, PartitionChangeRecord, PartitionRecord,
+    UpdateFeaturesResponse,
 };
 
 use crate::machine::Decision;
 use crate::metadata::topics::NO_LEADER_CHANGE;
 use crate::metadata::{ApplyError, Image, MetadataRecord, Overrides, Partition, Topic};
+use crate::quota::Mutations;
 pub use allocate_producer_ids::{AllocateProducerIds, PRODUCER_IDS_PER_BLOCK};
 pub use alter_configs::{AlterConfigs, Altered, Change, Outcomes, operation};
+pub use create_acls::CreateAcls;
+pub use create_delegation_token::CreateDelegationToken;
 pub use create_partitions::CreatePartitions;
 pub use create_topics::CreateTopics;
 pub use delete_topics::DeleteTopics;
 pub use register_broker::RegisterBroker;
+pub use renew_delegation_token::RenewDelegationToken;
 use spread::Spread;
 pub use start_leader_epoch::StartLeaderEpoch;
 pub use take_dirs_offline::TakeDirsOffline;
@@ -99,6 +108,12 @@ pub enum Command {
     UnregisterController(i32),
     AlterClientQuotas(AlterClientQuotasRequest),
     AlterUserScramCredentials(AlterUserScramCredentialsRequest),
+    CreateAcls(CreateAcls),
+    DeleteAcls(DeleteAclsRequest),
+    CreateDelegationToken(CreateDelegationToken),
+    RenewDelegationToken(RenewDelegationToken),
+    /// Those that have ended by now.
+    RemoveExpiredTokens(i64),
 }
 
 /// The answer to the command of the same name.
@@ -124,6 +139,12 @@ pub enum Reply {
     UnregisterController(Result<(), Refused>),
     AlterClientQuotas(AlterClientQuotasResponse),
     AlterUserScramCredentials(AlterUserScramCredentialsResponse),
+    CreateAcls(CreateAclsResponse),
+    DeleteAcls(DeleteAclsResponse),
+    CreateDelegationToken(Result<DelegationTokenRecord, Refused>),
+    /// When it ends now.
+    RenewDelegationToken(Result<i64, Refused>),
+    RemoveExpiredTokens,
 }
 
 /// An error as a client gets it.
@@ -146,6 +167,10 @@ impl Controller {
 
     pub fn image(&self) -> &Image {
         &self.image
+    }
+
+    pub fn into_image(self) -> Image {
+        self.image
     }
 
     /// Takes in a record of the log; the machine's `apply` for those who can do something about a damaged log.
@@ -202,12 +227,14 @@ impl Controller {
 
 impl Controller {
     /// Reads the image, changes nothing. Same image and command: same decision. Random numbers and fresh ids are part of the
-    /// command.
-    pub fn decide(&self, command: Command) -> Decision<MetadataRecord, Reply> {
+    /// command. Partitions that it creates or deletes are taken from `mutations`.
+    pub fn decide(&self, command: Command, mutations: &mut Mutations) -> Decision<MetadataRecord, Reply> {
         let mut decision = match command {
-            Command::CreateTopics(it) => self.create_topics(&it).map(Reply::CreateTopics),
-            Command::DeleteTopics(it) => self.delete_topics(&it).map(Reply::DeleteTopics),
-            Command::CreatePartitions(it) => self.create_partitions(&it).map(Reply::CreatePartitions),
+            Command::CreateTopics(it) => self.create_topics(&it, mutations).map(Reply::CreateTopics),
+            Command::DeleteTopics(it) => self.delete_topics(&it, mutations).map(Reply::DeleteTopics),
+            Command::CreatePartitions(it) => {
+                self.create_partitions(&it, mutations).map(Reply::CreatePartitions)
+            }
             Command::RegisterBroker(it) => self.register_broker(&it).map(Reply::RegisterBroker),
             Command::UnfenceBroker(it) => self.unfence_broker(&it).map(Reply::UnfenceBroker),
             Command::StartLeaderEpoch(it) => self.start_leader_epoch(&it).map(Reply::StartLeaderEpoch),
@@ -228,6 +255,17 @@ impl Controller {
             Command::AlterClientQuotas(it) => self.alter_client_quotas(&it).map(Reply::AlterClientQuotas),
             Command::AlterUserScramCredentials(it) => {
                 self.alter_user_scram_credentials(&it).map(Reply::AlterUserScramCredentials)
+            }
+            Command::CreateAcls(it) => self.create_acls(&it).map(Reply::CreateAcls),
+            Command::DeleteAcls(it) => self.delete_acls(it).map(Reply::DeleteAcls),
+            Command::CreateDelegationToken(it) => {
+                self.create_delegation_token(&it).map(Reply::CreateDelegationToken)
+            }
+            Command::RenewDelegationToken(it) => {
+                self.renew_delegation_token(&it).map(Reply::RenewDelegationToken)
+            }
+            Command::RemoveExpiredTokens(now_ms) => {
+                self.remove_expired_tokens(now_ms).map(|()| Reply::RemoveExpiredTokens)
             }
             Command::AssignReplicasToDirs(it) => {
                 self.assign_replicas_to_dirs(&it).map(Reply::AssignReplicasToDirs)

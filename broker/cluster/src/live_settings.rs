@@ -3,11 +3,11 @@
 
 use crate::group_settings;
 use crate::metadata::Layers;
-use crate::setting::Default::Text;
+use crate::setting::Default::{Null, Text};
 use crate::setting::Importance::{Low, Medium};
-use crate::setting::Kind::{self, Double, Int, Long};
+use crate::setting::Kind::{self, Double, Int, Long, Password};
 use crate::setting::Standing::Honoured;
-use crate::setting::Valid::{self, Any, AtLeast};
+use crate::setting::Valid::{self, AddressLimits, Any, AtLeast};
 use crate::setting::{Invalid, Setting};
 use crate::topic_settings::changeable_default;
 
@@ -41,6 +41,10 @@ pub const LIVE_SETTINGS: &[Setting] = &[
         "Most connections at a time; more of them wait."),
     live("max.connections.per.ip", Int, "2147483647", AtLeast(0),
         "Most connections at a time from one address; more of them are closed."),
+    live("max.connections.per.ip.overrides", Kind::String, "", AddressLimits,
+        "Other limits for some addresses, as address:limit."),
+    live("max.connection.creation.rate", Int, "2147483647", AtLeast(0),
+        "Most new connections a second; more of them wait."),
     Setting { importance: Low, ..live("producer.id.expiration.ms", Int, "86400000", AtLeast(1),
         "How long an idle producer's sequence numbers are remembered.") },
 ];
@@ -48,9 +52,36 @@ pub const LIVE_SETTINGS: &[Setting] = &[
 /// What Kafka wants for the keys of each of its threads.
 const DEDUPE_BUFFER_SIZE_MIN: i64 = 1 << 20;
 
+const fn of_keys(name: &'static str, kind: Kind) -> Setting {
+    Setting { name, kind, default: Null, valid: Any, importance: Medium, standing: Honoured, doc: "" }
+}
+
+/// A listener's own, whose names have [`LISTENER_PREFIX`] and the listener before them. The broker's table tells of them.
+const KEY_SETTINGS: &[Setting] = &[
+    of_keys("ssl.keystore.location", Kind::String),
+    of_keys("ssl.keystore.password", Password),
+    of_keys("ssl.keystore.key", Password),
+    of_keys("ssl.keystore.certificate.chain", Password),
+    of_keys("ssl.keystore.type", Kind::String),
+    of_keys("ssl.key.password", Password),
+    of_keys("ssl.truststore.location", Kind::String),
+    of_keys("ssl.truststore.password", Password),
+    of_keys("ssl.truststore.certificates", Password),
+    of_keys("ssl.truststore.type", Kind::String),
+];
+
+/// What the names of a listener's own settings begin with.
+pub const LISTENER_PREFIX: &str = "listener.name.";
+
 /// The setting of that name, if it can change while the broker runs.
 pub fn find(name: &str) -> Option<Setting> {
-    own(name).or_else(|| changeable_default(name))
+    own(name).or_else(|| changeable_default(name)).or_else(|| key_setting(name))
+}
+
+/// As [`find`], of a listener's keys.
+pub fn key_setting(name: &str) -> Option<Setting> {
+    let (_, own) = name.strip_prefix(LISTENER_PREFIX)?.split_once('.')?;
+    KEY_SETTINGS.iter().copied().find(|setting| setting.name == own)
 }
 
 /// As [`find`], of a broker's own.

@@ -4,6 +4,7 @@ pub mod bootstrap;
 pub mod brokers;
 pub mod configs;
 pub mod control;
+mod difference;
 pub mod features;
 pub mod metadata_version;
 pub mod record;
@@ -20,7 +21,7 @@ use protocol::messages::{
 
 pub use brokers::{Broker, Endpoint, SecurityProtocol};
 pub use configs::{Configs, Described, Layers, Overrides, ResourceKind, Source};
-pub(crate) use metadata_version::DIRECTORIES_SINCE;
+pub(crate) use metadata_version::{DIRECTORIES_SINCE, NETWORKS_SINCE};
 pub use metadata_version::{METADATA_VERSION_MAX, METADATA_VERSION_MIN};
 pub use record::{MetadataRecord, RecordError};
 pub use security::Security;

@@ -3,7 +3,8 @@
 //! Messages are Kafka's, because clients show them to people. What a setting means for this broker is said elsewhere:
 //! [`crate::topic_settings`] and the broker's own table.
 
-use std::collections::BTreeSet;
+use core::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// A row of a settings table.
@@ -78,6 +79,8 @@ pub enum Valid {
     },
     /// `*`, or `partition:broker` pairs.
     ThrottledReplicas,
+    /// `address:limit` pairs.
+    AddressLimits,
     /// `latest`, `earliest`, or `by_duration:` and an ISO 8601 duration that is not negative.
     OffsetReset,
 }
@@ -167,6 +170,9 @@ impl Setting {
                 self.check_list(list, Some(of), may_be_empty, may_repeat)
             }
             (Value::List(list), Valid::ThrottledReplicas) => self.check_throttled(list),
+            (Value::Text(text), Valid::AddressLimits) if address_limits(text).is_none() => {
+                Err(self.invalid(text, "The value must be of the format 'address:limit,address:limit,...'"))
+            }
             (Value::Text(text), Valid::OffsetReset) if !is_offset_reset(text) => Err(self.invalid(
                 text,
                 "The value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.",
@@ -230,6 +236,15 @@ impl Setting {
     fn invalid(&self, value: impl fmt::Display, reason: impl fmt::Display) -> Invalid {
         Invalid(format!("Invalid value {value} for configuration {}: {reason}", self.name))
     }
+}
+
+/// Reads `10.0.0.1:5, ::1:7`. None if it makes no sense; names of hosts make none, for nobody asks for their addresses here.
+pub fn address_limits(text: &str) -> Option<BTreeMap<IpAddr, usize>> {
+    let pair = |one: &str| {
+        let (address, limit) = one.trim().rsplit_once(':')?;
+        Some((address.trim().parse().ok()?, limit.trim().parse().ok()?))
+    };
+    text.split(',').filter(|one| !one.trim().is_empty()).map(pair).collect()
 }
 
 fn is_offset_reset(text: &str) -> bool {
@@ -530,6 +545,18 @@ mod tests {
         let replicas = "Invalid value [*, 1:1] for configuration a.b: a.b must be the literal '*' or a list of \
                         replicas in the following format: [partitionId]:[brokerId],[partitionId]:[brokerId],...";
         check(Kind::List, Valid::ThrottledReplicas, "*,1:1", Err(replicas));
+    }
+
+    #[test]
+    fn limits_of_addresses_are_pairs() {
+        for good in ["10.0.0.1:5, ::1:7", ""] {
+            check(Kind::String, Valid::AddressLimits, good, Ok(good));
+        }
+        for bad in ["10.0.0.1", "host:5", "10.0.0.1:-1", "10.0.0.1:x"] {
+            let reason = "The value must be of the format 'address:limit,address:limit,...'";
+            let refused = format!("Invalid value {bad} for configuration a.b: {reason}");
+            check(Kind::String, Valid::AddressLimits, bad, Err(&refused));
+        }
     }
 
     #[test]

@@ -81,7 +81,7 @@ const TIMESTAMPS: Valid = OneOf(&["CreateTime", "LogAppendTime"]);
 
 const ZERO_FILLED: Standing = Accepted("segments are always reserved ahead; appends never extend a file");
 const FLUSHED: Standing = Accepted("the broker's `durability` decides, for every write");
-const ONE_REPLICA: Standing = Accepted("nothing is replicated yet, so there is nothing to slow down");
+const BY_FOLLOWER: Standing = Accepted("followers hold themselves back, by their own setting");
 
 /// Sorted by when Kafka checks them: of several bad values in a request, the first here is the one reported.
 #[rustfmt::skip]
@@ -121,7 +121,7 @@ pub const TOPIC_SETTINGS: &[TopicSetting] = &[
         "Share of a log that must be uncompacted before compaction is worth its cost."),
     topic("cleanup.policy", List, Text("delete"), CLEANUP, Honoured, &[same("log.cleanup.policy", "delete")],
         "What happens to old records: delete them by age and size, compact them by key, both, or (empty) nothing."),
-    topic("unclean.leader.election.enable", Boolean, Text("false"), Any, Accepted("a partition's only replica cannot be out of sync"), &[same("unclean.leader.election.enable", "false")],
+    topic("unclean.leader.election.enable", Boolean, Text("false"), Any, Accepted("the controller goes by it: where this node is alone its replica cannot be out of sync"), &[same("unclean.leader.election.enable", "false")],
         "Whether a replica that lacks acknowledged records may lead when no other is left."),
     topic("min.insync.replicas", Int, Text("1"), AtLeast(1), Honoured, &[same("min.insync.replicas", "1")],
         "How many replicas must hold a batch before acks=all is answered; capped by the replica count."),
@@ -141,9 +141,9 @@ pub const TOPIC_SETTINGS: &[TopicSetting] = &[
         "How far behind the broker's clock a producer's timestamp may be."),
     topic("message.timestamp.after.max.ms", Long, Text("3600000"), AtLeast(0), Honoured, &[same("log.message.timestamp.after.max.ms", "3600000")],
         "How far ahead of the broker's clock a producer's timestamp may be."),
-    topic("leader.replication.throttled.replicas", List, Text(""), ThrottledReplicas, ONE_REPLICA, &[],
+    topic("leader.replication.throttled.replicas", List, Text(""), ThrottledReplicas, BY_FOLLOWER, &[],
         "Replicas whose leader sends no faster than its throttle, as partition:broker pairs, or * for all."),
-    topic("follower.replication.throttled.replicas", List, Text(""), ThrottledReplicas, ONE_REPLICA, &[],
+    topic("follower.replication.throttled.replicas", List, Text(""), ThrottledReplicas, Honoured, &[],
         "Replicas that fetch no faster than their throttle, as partition:broker pairs, or * for all."),
     topic("remote.storage.enable", Boolean, Text("false"), Any, NotYet, &[],
         "Whether closed segments move to an object store."),

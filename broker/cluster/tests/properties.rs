@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use cluster::controller::{AlterConfigs, Altered, Change, Command, Controller, Refused, UnfenceBroker};
 use cluster::metadata::{Image, MetadataRecord, NO_LEADER};
+use cluster::quota::Mutations;
 use cluster_under_test::{ClusterUnderTest, settings};
 use random::Random;
 
@@ -142,7 +143,7 @@ fn leaders_come_back_as_in_kafkas_own_log() {
         }
     }
     let unfence = UnfenceBroker { broker_id: 1, broker_epoch: 192, new_leader_epochs: true };
-    let decision = controller.decide(Command::UnfenceBroker(unfence));
+    let decision = controller.decide(Command::UnfenceBroker(unfence), &mut Mutations::unlimited());
     let mut decided: Vec<String> = decision.records.iter().map(|record| format!("{record:?}")).collect();
     // Kafka goes through topics in the order of their ids' hashes.
     decided.sort();

@@ -15,9 +15,26 @@ pub type Job = Box<dyn FnOnce() + Send>;
 /// An accepted connection on its way to the core that will serve it.
 #[derive(Debug)]
 pub struct Socket {
-    pub stream: TcpStream,
+    pub stream: Stream,
     pub peer: SocketAddr,
     pub local: SocketAddr,
+}
+
+/// What a connection is to the machine that made it; no other can adopt it.
+#[derive(Debug)]
+pub enum Stream {
+    Kernel(TcpStream),
+    /// The number by which a simulated network knows it.
+    Simulated(u64),
+}
+
+impl Stream {
+    pub(crate) fn of_kernel(self) -> io::Result<TcpStream> {
+        match self {
+            Self::Kernel(stream) => Ok(stream),
+            Self::Simulated(_) => Err(io::ErrorKind::Unsupported.into()),
+        }
+    }
 }
 
 /// One core's view of the machine. One per thread, set once at its start.
@@ -52,6 +69,10 @@ pub trait Host {
     fn disks(&self) -> Vec<Rc<dyn Disk>>;
     /// What waits for this core and its disks right now.
     fn load(&self) -> Load;
+    /// Ends the process at once, as a crash does.
+    fn exit(&self, status: i32) -> ! {
+        std::process::exit(status)
+    }
 }
 
 /// What waits, counted when asked.

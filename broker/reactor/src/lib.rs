@@ -20,6 +20,6 @@ mod seat;
 mod socket;
 mod sys;
 
-pub use host::{Conn, Host, Job, Listener, Load, Socket, host};
+pub use host::{Conn, Host, Job, Listener, Load, Socket, Stream, host};
 pub use limits::Memlock;
 pub use machine::{CorePlan, Found, Handle, Kind, Machine, Pin, Plan, Shares, start};

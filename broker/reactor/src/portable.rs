@@ -165,7 +165,7 @@ impl Host for Portable {
     }
 
     fn adopt(&self, socket: Socket) -> io::Result<Rc<dyn Conn>> {
-        Ok(Rc::new(Connected::new(self.seat.clone(), socket.stream)?))
+        Ok(Rc::new(Connected::new(self.seat.clone(), socket.stream.of_kernel()?)?))
     }
 
     fn connections_max(&self) -> usize {

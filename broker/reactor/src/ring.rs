@@ -235,7 +235,7 @@ impl Host for Ring {
     }
 
     fn adopt(&self, socket: Socket) -> io::Result<Rc<dyn Conn>> {
-        Ok(Rc::new(Connected::new(self.seat.clone(), self.driver.clone(), socket.stream)?))
+        Ok(Rc::new(Connected::new(self.seat.clone(), self.driver.clone(), socket.stream.of_kernel()?)?))
     }
 
     fn connections_max(&self) -> usize {

@@ -7,7 +7,7 @@ use std::os::fd::AsFd;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::{Domain, Protocol, SockRef, Type};
 
-use crate::host::Socket;
+use crate::host::{Socket, Stream};
 
 /// A listening socket. `[::]` is every address: where there is no IPv6, every IPv4 address.
 pub(crate) fn bind(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
@@ -42,7 +42,7 @@ fn stream_socket(address: SocketAddr) -> io::Result<socket2::Socket> {
 pub(crate) fn named(stream: TcpStream, peer: SocketAddr) -> io::Result<Socket> {
     let plain = |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
     let local = plain(stream.local_addr()?);
-    Ok(Socket { stream, peer: plain(peer), local })
+    Ok(Socket { stream: Stream::Kernel(stream), peer: plain(peer), local })
 }
 
 /// What every connection wants: no waiting in the kernel, answers sent at once, dead peers noticed.

@@ -10,6 +10,7 @@ use crate::metrics::clients::Series;
 use crate::metrics::exposition::escaped;
 use crate::metrics::groups::Committed;
 use crate::metrics::histogram::Histogram;
+use crate::metrics::quotas::Throttled;
 use crate::metrics::{ApiMetrics, Snapshot};
 
 /// Upper bounds in nanoseconds: 50 us to 5 s.
@@ -44,6 +45,7 @@ pub(crate) fn text(cores: &[Option<Snapshot>], ends: &Ends) -> String {
     requests(&mut out, cores);
     values(&mut out, cores);
     groups(&mut out, cores);
+    throttled(&mut out, cores);
     committed(&mut out, cores, ends);
     for histogram in &HISTOGRAMS {
         family(&mut out, histogram.name, "histogram", histogram.help);
@@ -189,6 +191,27 @@ fn groups(out: &mut String, cores: &[Option<Snapshot>]) {
             let _ = writeln!(out, "millstream_groups{{{labels}}} {count}");
         }
     }
+}
+
+/// Who had to wait because of a quota.
+fn throttled(out: &mut String, cores: &[Option<Snapshot>]) {
+    let mut each = |name: &str, help: &str, count: fn(&Throttled) -> String| {
+        family(out, name, "counter", help);
+        for (core, snapshot) in answered(cores) {
+            for ((of, holder), throttled) in &snapshot.quotas.throttled {
+                let (user, client_id) = (escaped(&holder.user), escaped(&holder.client_id));
+                let whose = format!("user=\"{user}\",client_id=\"{client_id}\"");
+                let labels = format!("core=\"{core}\",quota=\"{}\",{whose}", of.name());
+                let _ = writeln!(out, "{name}_total{{{labels}}} {}", count(throttled));
+            }
+        }
+    };
+    each("millstream_throttled_requests", "Answers that told a client to wait, by quota", |it| {
+        it.times.to_string()
+    });
+    each("millstream_throttled_seconds", "How long clients were told to wait, by quota", |it| {
+        number(it.time_ms as f64 / 1000.0)
+    });
 }
 
 /// What groups have committed, and how far behind the end that is. Not by core: a group and what it reads live on several.

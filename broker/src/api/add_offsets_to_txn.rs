@@ -5,6 +5,7 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::groups::Groups;
 use cluster::machine::ProducerEpoch;
 use cluster::transactions::{AddPartitions, ClientVersion};
@@ -17,9 +18,16 @@ use crate::shard::Shard;
 
 const FENCED_FROM: i16 = 2;
 
-pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<AddOffsetsToTxnRequest>) -> Reply {
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<AddOffsetsToTxnRequest>) -> Reply {
     let (header, asked, shard) = (request.header, request.body, shard.clone());
     let answer = |error: ErrorCode| AddOffsetsToTxnResponse { error_code: error.0, ..Default::default() };
+    let rights = shard.rights(caller, header.key);
+    if !rights.allow(Operation::Write, Resource::transactional_id(&asked.transactional_id)) {
+        return header.reply(&answer(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED));
+    }
+    if !rights.allow(Operation::Read, Resource::group(&asked.group_id)) {
+        return header.reply(&answer(ErrorCode::GROUP_AUTHORIZATION_FAILED));
+    }
     if asked.transactional_id.is_empty() {
         return header.reply(&answer(ErrorCode::INVALID_REQUEST));
     }

@@ -4,9 +4,11 @@
 //! brokers, several transactions at once, and to ask whether partitions are part of one (KIP-890). 5: epochs are raised with each
 //! transaction.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
+use cluster::controller::is_internal_topic;
 use cluster::machine::ProducerEpoch;
 use cluster::transactions::{AddPartitions, ClientVersion};
 use protocol::error_code::ErrorCode;
@@ -20,6 +22,7 @@ use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 use super::{Caller, Reply, Request, fenced};
 use crate::shard::Shard;
+use crate::shard::access::Rights;
 
 const SEVERAL_FROM: i16 = 4;
 const RAISES_EPOCH_FROM: i16 = 5;
@@ -27,7 +30,7 @@ const FENCED_FROM: i16 = 2;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
-    _caller: &Caller,
+    caller: &Caller,
     request: Request<AddPartitionsToTxnRequest>,
 ) -> Reply {
     let (header, asked, shard) = (request.header, request.body, shard.clone());
@@ -46,6 +49,20 @@ pub(crate) fn handle(
     if let Some(refused) = super::too_many(partitions) {
         return refused;
     }
+    let rights = shard.rights(caller, header.key);
+    if !is_of_client && !rights.allow(Operation::ClusterAction, Resource::CLUSTER) {
+        let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED.0;
+        return header.reply(&AddPartitionsToTxnResponse { error_code, ..Default::default() });
+    }
+    if is_of_client
+        && !rights.are_all()
+        && let Some(denied) = denied(&shard, rights, &transactions[0])
+    {
+        let topics = transactions.into_iter().flat_map(|it| it.topics).collect();
+        let results_by_topic_v3_and_below = by_topic(topics, denied);
+        return header
+            .reply(&AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() });
+    }
     Reply::Later(Box::pin(async move {
         let mut results = Vec::with_capacity(transactions.len());
         for transaction in transactions {
@@ -58,6 +75,33 @@ pub(crate) fn handle(
         }
         header.reply(&answer)
     }))
+}
+
+/// What a client hears of each partition if it may not have all of them. Kafka: only groups' offsets get into internal topics, and
+/// not in this way.
+fn denied(
+    shard: &Shard,
+    rights: Rights<'_>,
+    asked: &AddPartitionsToTxnTransaction,
+) -> Option<Vec<ErrorCode>> {
+    let each = |error: &dyn Fn(&str, i32) -> ErrorCode| {
+        let partitions = asked.topics.iter().flat_map(|it| it.partitions.iter().map(|at| (&*it.name, *at)));
+        partitions.map(|(topic, at)| error(topic, at)).collect()
+    };
+    if !rights.allow(Operation::Write, Resource::transactional_id(&asked.transactional_id)) {
+        return Some(each(&|_, _| ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED));
+    }
+    let may_write = |name: &&str| rights.allow(Operation::Write, Resource::topic(name));
+    let names: BTreeSet<&str> = asked.topics.iter().map(|topic| &*topic.name).collect();
+    let allowed: BTreeSet<&str> =
+        names.iter().copied().filter(|name| !is_internal_topic(name)).filter(may_write).collect();
+    (allowed != names).then(|| {
+        each(&|topic, at| match shard.partition_id(topic, at) {
+            _ if !allowed.contains(topic) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+            Err(error) => error,
+            Ok(_) => ErrorCode::OPERATION_NOT_ATTEMPTED,
+        })
+    })
 }
 
 async fn add(

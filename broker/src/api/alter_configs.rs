@@ -12,9 +12,9 @@ use super::{Caller, Reply, Request};
 use crate::shard::Shard;
 use crate::shard::configs::Altered;
 
-pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<AlterConfigsRequest>) -> Reply {
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<AlterConfigsRequest>) -> Reply {
     let (header, asked) = (request.header, request.body);
-    let altering = shard.alter_configs(asked.into());
+    let altering = shard.alter_configs(shard.rights(caller, header.key), asked.into());
     Reply::Later(Box::pin(async move {
         let responses = altering.await.into_iter().map(said).collect();
         header.reply(&AlterConfigsResponse { responses, ..AlterConfigsResponse::default() })

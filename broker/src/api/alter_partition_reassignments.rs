@@ -4,19 +4,27 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::controller::{Command, Reply as Decided};
 use protocol::error_code::ErrorCode;
+use protocol::messages::alter_partition_reassignments_response::{
+    ReassignablePartitionResponse, ReassignableTopicResponse,
+};
 use protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
 use super::{Caller, Reply, Request};
 use crate::shard::Shard;
+use crate::shard::access::refusal;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
-    _caller: &Caller,
+    caller: &Caller,
     request: Request<AlterPartitionReassignmentsRequest>,
 ) -> Reply {
     let (header, asked) = (request.header, request.body);
+    if !shard.rights(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+        return header.reply(&denied(asked));
+    }
     let deciding = shard.decide(Command::AlterPartitionReassignments(asked));
     Reply::Later(Box::pin(async move {
         match deciding.await {
@@ -29,4 +37,23 @@ pub(crate) fn handle(
             }),
         }
     }))
+}
+
+fn denied(asked: AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse {
+    let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+    let partition = |partition_index| ReassignablePartitionResponse {
+        partition_index,
+        error_code: error.0,
+        error_message: refusal(error),
+    };
+    let topics = asked.topics.into_iter().map(|topic| ReassignableTopicResponse {
+        name: topic.name,
+        partitions: topic.partitions.into_iter().map(|it| partition(it.partition_index)).collect(),
+    });
+    AlterPartitionReassignmentsResponse {
+        error_code: error.0,
+        error_message: refusal(error),
+        responses: topics.collect(),
+        ..AlterPartitionReassignmentsResponse::default()
+    }
 }

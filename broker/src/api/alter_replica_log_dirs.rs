@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::alter_replica_log_dirs_response::{
@@ -21,7 +22,7 @@ use crate::shard::{PartitionId, Shard};
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
-    _caller: &Caller,
+    caller: &Caller,
     request: Request<AlterReplicaLogDirsRequest>,
 ) -> Reply {
     let (header, asked) = (request.header, request.body);
@@ -29,12 +30,16 @@ pub(crate) fn handle(
     if let Some(refused) = super::too_many(topics.map(|topic| topic.partitions.len())) {
         return refused;
     }
+    let may_move = shard.rights(caller, header.key).allow(Operation::Alter, Resource::CLUSTER);
     let mut answer = AlterReplicaLogDirsResponse::default();
     let (mut works, mut places) = (Vec::new(), Vec::new());
     for (topic_at, (topic_name, topic)) in last_of_each(shard, asked).into_iter().enumerate() {
         let mut partitions = Vec::with_capacity(topic.len());
         for (at, (partition_index, home)) in topic.into_iter().enumerate() {
-            let found = judge(shard, &topic_name, partition_index, home);
+            let found = match may_move {
+                true => judge(shard, &topic_name, partition_index, home),
+                false => Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
+            };
             if let Ok(found) = found {
                 works.push(found);
                 places.push((topic_at, at));

@@ -2,8 +2,10 @@
 //!
 //! Kept, and named by DescribeUserScramCredentials; no listener asks for them yet.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::controller::{Command, Reply as Decided};
 use protocol::error_code::ErrorCode;
 use protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
@@ -14,26 +16,40 @@ use crate::shard::Shard;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
-    _caller: &Caller,
+    caller: &Caller,
     request: Request<AlterUserScramCredentialsRequest>,
 ) -> Reply {
     let (header, asked) = (request.header, request.body);
     let deleted = asked.deletions.iter().map(|it| &it.name);
     let users: Vec<_> = deleted.chain(asked.upsertions.iter().map(|it| &it.name)).cloned().collect();
+    if !shard.rights(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+        let users: BTreeSet<_> = users.into_iter().collect();
+        return header.reply(&refused(
+            users,
+            ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+            "Cluster authorization failed.",
+        ));
+    }
     let deciding = shard.decide(Command::AlterUserScramCredentials(asked));
     Reply::Later(Box::pin(async move {
         match deciding.await {
             Ok(Decided::AlterUserScramCredentials(answer)) => header.reply(&answer),
             Ok(other) => unreachable!("passwords were to change, the answer is {other:?}"),
-            Err(error) => {
-                let refused = |user| AlterUserScramCredentialsResult {
-                    user,
-                    error_code: ErrorCode::KAFKA_STORAGE_ERROR.0,
-                    error_message: Some(error.to_string()),
-                };
-                let results = users.into_iter().map(refused).collect();
-                header.reply(&AlterUserScramCredentialsResponse { results, ..Default::default() })
-            }
+            Err(error) => header.reply(&refused(users, ErrorCode::KAFKA_STORAGE_ERROR, &error.to_string())),
         }
     }))
+}
+
+fn refused(
+    users: impl IntoIterator<Item = String>,
+    error: ErrorCode,
+    message: &str,
+) -> AlterUserScramCredentialsResponse {
+    let refused = |user| AlterUserScramCredentialsResult {
+        user,
+        error_code: error.0,
+        error_message: Some(message.to_owned()),
+    };
+    let results = users.into_iter().map(refused).collect();
+    AlterUserScramCredentialsResponse { results, ..AlterUserScramCredentialsResponse::default() }
 }

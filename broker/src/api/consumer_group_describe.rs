@@ -2,15 +2,18 @@
 //!
 //! Consumer groups (KIP-848). 1: which protocol each member speaks (KIP-1099).
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::consumer_group_describe_response::DescribedGroup;
 use protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
 
-use super::{Asker, Caller, GROUP_OPERATIONS, GroupQuestion, Reply, Request};
+use super::{Asker, Caller, GroupQuestion, Reply, Request};
 use crate::shard::Shard;
+use crate::shard::access::Rights;
 
 const QUESTION: GroupQuestion<String, Result<DescribedGroup, ErrorCode>> = GroupQuestion {
     command: Command::DescribeConsumerGroup,
@@ -32,26 +35,51 @@ pub(crate) fn handle(
         return refused;
     }
     let include_operations = asked.include_authorized_operations;
-    let asking: Vec<_> = asked
-        .group_ids
-        .into_iter()
-        .map(|group| (group.clone(), QUESTION.ask(shard, asker.clone(), &group.clone(), group)))
-        .collect();
+    let rights = shard.rights(caller, header.key);
+    let asking = asked.group_ids.into_iter().map(|group| {
+        let asking = match rights.allow(Operation::Describe, Resource::group(&group)) {
+            true => QUESTION.ask(shard, asker.clone(), &group, group.clone()),
+            false => QUESTION.refuse(ErrorCode::GROUP_AUTHORIZATION_FAILED),
+        };
+        (group, asking)
+    });
+    let asking: Vec<_> = asking.collect();
+    let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
         let mut groups = Vec::with_capacity(asking.len());
         for (group_id, described) in asking {
-            let mut group = described.await.and_then(named).unwrap_or_else(|error| DescribedGroup {
-                group_id,
-                error_code: error.0,
-                ..DescribedGroup::default()
-            });
+            let described = described.await.and_then(named);
+            let rights = shard.rights(&caller, header.key);
+            let mut group = described.map_or_else(
+                |error| DescribedGroup { group_id, error_code: error.0, ..DescribedGroup::default() },
+                |group| without_secrets(rights, group),
+            );
             if include_operations && group.error_code == ErrorCode::NONE.0 {
-                group.authorized_operations = GROUP_OPERATIONS;
+                group.authorized_operations = rights.operations(Resource::group(&group.group_id));
             }
             groups.push(group);
         }
         header.reply(&ConsumerGroupDescribeResponse { groups, ..ConsumerGroupDescribeResponse::default() })
     }))
+}
+
+/// Kafka: who may not see all topics of a group sees nothing of it.
+fn without_secrets(rights: Rights<'_>, group: DescribedGroup) -> DescribedGroup {
+    let assignments = group.members.iter().flat_map(|it| [&it.assignment, &it.target_assignment]);
+    let assigned = assignments.flat_map(|it| &it.topic_partitions).map(|topic| &topic.topic_name);
+    let topics: BTreeSet<&String> =
+        group.members.iter().flat_map(|member| &member.subscribed_topic_names).chain(assigned).collect();
+    if topics.into_iter().all(|topic| rights.allow(Operation::Describe, Resource::topic(topic))) {
+        return group;
+    }
+    DescribedGroup {
+        error_code: ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
+        error_message: Some(
+            "The group has described topic(s) that the client is not authorized to describe.".to_owned(),
+        ),
+        members: Vec::new(),
+        ..group
+    }
 }
 
 /// Kafka: a group without a name is none of these, though it may have committed.

@@ -5,6 +5,7 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
@@ -27,6 +28,14 @@ pub(crate) fn handle(
     caller: &Caller,
     request: Request<ConsumerGroupHeartbeatRequest>,
 ) -> Reply {
+    let rights = shard.rights(caller, request.header.key);
+    if !rights.allow(Operation::Read, Resource::group(&request.body.group_id)) {
+        return request.header.reply(&refused(ErrorCode::GROUP_AUTHORIZATION_FAILED));
+    }
+    let mut topics = request.body.subscribed_topic_names.iter().flatten();
+    if !topics.all(|topic| rights.allow(Operation::Describe, Resource::topic(topic))) {
+        return request.header.reply(&refused(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
+    }
     let (asker, group) = (Asker::of(caller, &request), request.body.group_id.clone());
     let asking = QUESTION.ask(shard, asker, &group, request.body);
     Reply::Later(Box::pin(async move { request.header.reply(&asking.await) }))

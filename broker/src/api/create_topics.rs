@@ -3,26 +3,42 @@
 //! Decided by the cluster's controller; answered when every core knows the topics. 4: defaults by -1
 //! (KIP-464). 5: the topic's configs in the answer (KIP-525). 7: its id (KIP-516).
 
+use std::collections::HashMap;
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::controller::{Command, CreateTopics, Reply as Decided};
 use protocol::error_code::ErrorCode;
+use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use reactor::host;
 
 use super::{Caller, Reply, Request, random_ids};
+use crate::controller::METADATA_NAME;
 use crate::shard::Shard;
+use crate::shard::access::Rights;
 
-pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<CreateTopicsRequest>) -> Reply {
-    let (header, asked) = (request.header, request.body);
+/// The first version in which who has used up its quota is refused (KIP-599).
+const STRICT_FROM: i16 = 6;
+
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<CreateTopicsRequest>) -> Reply {
+    let mutator = shard.mutator(caller, &request.client_id, request.header.version >= STRICT_FROM);
+    let (header, mut asked) = (request.header, request.body);
+    let rights = shard.rights(caller, header.key);
+    let denied = forbidden(rights, &mut asked);
     let names: Vec<_> = asked.topics.iter().map(|topic| topic.name.clone()).collect();
     let topic_ids = random_ids(names.len());
     let command = CreateTopics { request: asked, topic_ids, random: host().random() };
-    let deciding = shard.decide(Command::CreateTopics(command));
+    let deciding = shard.decide_within(Command::CreateTopics(command), mutator);
+    let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
         match deciding.await {
-            Ok(Decided::CreateTopics(answer)) => header.reply(&answer),
+            Ok(Decided::CreateTopics(mut answer)) => {
+                hide_settings(shard.rights(&caller, header.key), &mut answer);
+                answer.topics.extend(denied);
+                header.reply(&answer)
+            }
             Ok(other) => unreachable!("topics were to be created, the answer is {other:?}"),
             Err(error) => {
                 tracing::error!(%error, "topics cannot be created");
@@ -30,6 +46,42 @@ pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<Creat
             }
         }
     }))
+}
+
+/// Takes out the topics that the caller may not create. Names that come twice are refused by the controller.
+fn forbidden(rights: Rights<'_>, asked: &mut CreateTopicsRequest) -> Vec<CreatableTopicResult> {
+    if rights.show(Operation::Create, Resource::CLUSTER) {
+        return Vec::new();
+    }
+    let mut counts: HashMap<String, usize> = HashMap::new();
+    asked.topics.iter().for_each(|topic| *counts.entry(topic.name.clone()).or_default() += 1);
+    let is_denied = |topic: &mut CreatableTopic| {
+        let is_judged = counts[&topic.name] == 1 && topic.name != METADATA_NAME;
+        is_judged && !rights.allow(Operation::Create, Resource::topic(&topic.name))
+    };
+    let denied = asked.topics.extract_if(.., is_denied).map(|topic| CreatableTopicResult {
+        name: topic.name,
+        error_code: ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
+        error_message: Some("Authorization failed.".to_owned()),
+        ..CreatableTopicResult::default()
+    });
+    denied.collect()
+}
+
+/// Kafka: who may create a topic may not always know how it is set.
+fn hide_settings(rights: Rights<'_>, answer: &mut CreateTopicsResponse) {
+    let is_hidden = |topic: &&mut CreatableTopicResult| {
+        topic.error_code == 0 && !rights.show(Operation::DescribeConfigs, Resource::topic(&topic.name))
+    };
+    for topic in answer.topics.iter_mut().filter(is_hidden) {
+        *topic = CreatableTopicResult {
+            name: std::mem::take(&mut topic.name),
+            topic_id: topic.topic_id,
+            error_message: topic.error_message.take(),
+            topic_config_error_code: ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
+            ..CreatableTopicResult::default()
+        };
+    }
 }
 
 fn failed(names: Vec<String>) -> CreateTopicsResponse {

@@ -5,6 +5,7 @@
 use std::collections::HashSet;
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::delete_groups_response::DeletableGroupResult;
@@ -30,9 +31,15 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
     }
     let mut seen = HashSet::new();
     let once = asked.groups_names.into_iter().filter(|group| seen.insert(group.clone()));
-    let asking: Vec<_> = once
-        .map(|group| (group.clone(), QUESTION.ask(shard, asker.clone(), &group.clone(), group)))
-        .collect();
+    let rights = shard.rights(caller, header.key);
+    let asking = once.map(|group| {
+        let asking = match rights.allow(Operation::Delete, Resource::group(&group)) {
+            true => QUESTION.ask(shard, asker.clone(), &group, group.clone()),
+            false => QUESTION.refuse(ErrorCode::GROUP_AUTHORIZATION_FAILED),
+        };
+        (group, asking)
+    });
+    let asking: Vec<_> = asking.collect();
     Reply::Later(Box::pin(async move {
         let mut results = Vec::with_capacity(asking.len());
         for (group_id, deleted) in asking {
@@ -48,6 +55,7 @@ fn said(error: ErrorCode) -> &'static str {
     match error {
         ErrorCode::NON_EMPTY_GROUP => "The group is not empty.",
         ErrorCode::GROUP_ID_NOT_FOUND => "The group id does not exist.",
+        ErrorCode::GROUP_AUTHORIZATION_FAILED => "Group authorization failed.",
         other => other.name(),
     }
 }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::controller::is_internal_topic;
 use protocol::error_code::ErrorCode;
 use protocol::messages::delete_records_request::DeleteRecordsPartition;
@@ -21,18 +22,21 @@ use crate::shard::{PartitionId, Shard};
 /// Stands for the high watermark.
 const TO_HIGH_WATERMARK: i64 = -1;
 
-pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<DeleteRecordsRequest>) -> Reply {
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DeleteRecordsRequest>) -> Reply {
     let (header, asked) = (request.header, request.body);
     if let Some(refused) = super::too_many(asked.topics.iter().map(|topic| topic.partitions.len())) {
         return refused;
     }
+    let rights = shard.rights(caller, header.key);
     let mut answer = DeleteRecordsResponse::default();
     let (mut works, mut places) = (Vec::new(), Vec::new());
     for (topic_at, (name, topic)) in last_of_each(asked).into_iter().enumerate() {
         let mut partitions = Vec::with_capacity(topic.len());
+        let may_delete = rights.allow(Operation::Delete, Resource::topic(&name));
         for (at, partition) in topic.into_values().enumerate() {
             let mut result = refused(partition.partition_index, ErrorCode::NONE);
             match shard.partition_id(&name, partition.partition_index) {
+                _ if !may_delete => result.error_code = ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
                 Ok(_) if is_internal_topic(&name) => {
                     result.error_code = ErrorCode::INVALID_TOPIC_EXCEPTION.0;
                 }
@@ -107,8 +111,9 @@ async fn delete_before(partition: &Rc<Partition>, offset: i64) -> Result<i64, Er
     if !partition.settings.borrow().config.cleanup_delete {
         return Err(ErrorCode::POLICY_VIOLATION);
     }
+    partition.check_led()?;
     let log = partition.opened().await.map_err(|error| error_code(&error))?;
-    let high_watermark = Partition::high_watermark(&log);
+    let high_watermark = partition.high_watermark(&log);
     let offset = if offset == TO_HIGH_WATERMARK { high_watermark } else { offset };
     if offset < 0 || offset > high_watermark {
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);

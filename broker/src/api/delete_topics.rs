@@ -2,24 +2,40 @@
 //!
 //! Decided by the cluster's controller. 6: topics by id (KIP-516).
 
+use std::collections::HashMap;
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::controller::{Command, DeleteTopics, Reply as Decided};
 use protocol::error_code::ErrorCode;
+use protocol::ids::Uuid;
 use protocol::messages::delete_topics_response::DeletableTopicResult;
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
 use super::{Caller, Reply, Request};
 use crate::shard::Shard;
+use crate::shard::access::{Rights, refusal};
 
-pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<DeleteTopicsRequest>) -> Reply {
-    let (header, asked) = (request.header, request.body);
+/// The first version in which who has used up its quota is refused (KIP-599).
+const STRICT_FROM: i16 = 5;
+
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DeleteTopicsRequest>) -> Reply {
+    let mutator = shard.mutator(caller, &request.client_id, request.header.version >= STRICT_FROM);
+    let (header, mut asked) = (request.header, request.body);
+    // Kafka: where nothing can be deleted nobody hears more than that.
+    let denied = match shard.config.delete_topic_enable {
+        true => forbidden(shard, shard.rights(caller, header.key), &mut asked),
+        false => Vec::new(),
+    };
     let refused = failed(&asked, header.version);
-    let deciding =
-        shard.decide(Command::DeleteTopics(DeleteTopics { request: asked, version: header.version }));
+    let command = DeleteTopics { request: asked, version: header.version };
+    let deciding = shard.decide_within(Command::DeleteTopics(command), mutator);
     Reply::Later(Box::pin(async move {
         match deciding.await {
-            Ok(Decided::DeleteTopics(answer)) => header.reply(&answer),
+            Ok(Decided::DeleteTopics(mut answer)) => {
+                answer.responses.extend(denied);
+                header.reply(&answer)
+            }
             Ok(other) => unreachable!("topics were to be deleted, the answer is {other:?}"),
             Err(error) => {
                 tracing::error!(%error, "topics cannot be deleted");
@@ -27,6 +43,47 @@ pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<Delet
             }
         }
     }))
+}
+
+/// Takes out the topics that the caller may not delete. What comes twice is refused by the controller.
+fn forbidden(
+    shard: &Shard,
+    rights: Rights<'_>,
+    asked: &mut DeleteTopicsRequest,
+) -> Vec<DeletableTopicResult> {
+    if rights.show(Operation::Delete, Resource::CLUSTER) {
+        return Vec::new();
+    }
+    let mut counts: HashMap<(Option<String>, Uuid), usize> = HashMap::new();
+    let mut count = |name, id| *counts.entry((name, id)).or_default() += 1;
+    asked.topic_names.iter().for_each(|name| count(Some(name.clone()), Uuid::ZERO));
+    asked.topics.iter().for_each(|topic| count(topic.name.clone(), topic.topic_id));
+    let image = shard.image.borrow();
+    let mut denied = Vec::new();
+    let mut is_allowed = |name: &Option<String>, id: Uuid| {
+        let found = image.topics.by_id(id);
+        let (true, Some(topic)) =
+            (counts[&(name.clone(), id)] == 1, name.as_deref().xor(found.map(|it| &*it.name)))
+        else {
+            return true;
+        };
+        let may_see = rights.show(Operation::Describe, Resource::topic(topic));
+        let is_missing = may_see && id.is_zero() && image.topics.by_name(topic).is_none();
+        if is_missing || rights.allow(Operation::Delete, Resource::topic(topic)) && may_see {
+            return true;
+        }
+        denied.push(DeletableTopicResult {
+            // Kafka: an id is no secret, the name that belongs to it is one.
+            name: (may_see || id.is_zero()).then(|| topic.to_owned()),
+            topic_id: id,
+            error_code: ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
+            error_message: refusal(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+        });
+        false
+    };
+    asked.topic_names.retain(|name| is_allowed(&Some(name.clone()), Uuid::ZERO));
+    asked.topics.retain(|topic| is_allowed(&topic.name, topic.topic_id));
+    denied
 }
 
 /// Every topic asked for, when the decision could not be made durable.

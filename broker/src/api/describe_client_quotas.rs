@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::metadata::security::QuotaEntity;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_client_quotas_request::ComponentData;
@@ -13,6 +14,7 @@ use protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasRespon
 
 use super::{Caller, Reply, Request};
 use crate::shard::Shard;
+use crate::shard::access::refusal;
 
 /// What one part of an entity has to be.
 #[derive(Debug, PartialEq)]
@@ -26,11 +28,16 @@ type Filter<'a> = BTreeMap<&'a str, Match<'a>>;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
-    _caller: &Caller,
+    caller: &Caller,
     request: Request<DescribeClientQuotasRequest>,
 ) -> Reply {
     let (header, asked) = (request.header, request.body);
-    let filter = match filter(&asked.components) {
+    let may_see = shard.rights(caller, header.key).allow(Operation::DescribeConfigs, Resource::CLUSTER);
+    let denied = || {
+        let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+        Err((error, refusal(error).unwrap_or_default()))
+    };
+    let filter = match if may_see { filter(&asked.components) } else { denied() } {
         Ok(filter) => filter,
         Err((error, message)) => {
             return header.reply(&DescribeClientQuotasResponse {

@@ -9,7 +9,7 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
-use super::{CLUSTER_OPERATIONS, Caller, Reply, Request};
+use super::{Caller, Reply, Request};
 use crate::shard::Shard;
 
 const BROKERS: i8 = 1;
@@ -34,7 +34,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
     });
     let mut answer = DescribeClusterResponse {
         cluster_id: image.cluster_id.clone(),
-        controller_id: shard.config.node_id,
+        controller_id: shard.told_controller(),
         brokers: brokers.collect(),
         error_message: None,
         ..DescribeClusterResponse::default()
@@ -51,7 +51,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
         answer.controller_id = cores.id(0);
     }
     if asked.include_cluster_authorized_operations {
-        answer.cluster_authorized_operations = CLUSTER_OPERATIONS;
+        answer.cluster_authorized_operations = shard.rights(caller, header.key).cluster_operations();
     }
     header.reply(&answer)
 }

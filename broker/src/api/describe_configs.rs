@@ -6,6 +6,7 @@
 use std::collections::HashSet;
 use std::rc::Rc;
 
+use cluster::access::Operation;
 use cluster::controller::invalid_topic_name;
 use cluster::metadata::{Described, Layers, ResourceKind, Source};
 use protocol::error_code::ErrorCode;
@@ -19,14 +20,21 @@ use super::{Caller, Reply, Request};
 use crate::config::describe;
 use crate::loggers;
 use crate::shard::Shard;
+use crate::shard::access::refusal;
 
-pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<DescribeConfigsRequest>) -> Reply {
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeConfigsRequest>) -> Reply {
     let (header, asked) = (request.header, request.body);
     // Kafka answers a resource as often as it is asked for; once is enough, for a small request would have a
     // huge answer else.
+    let rights = shard.rights(caller, header.key);
     let mut seen = HashSet::new();
     let first = asked.resources.iter().filter(|resource| seen.insert(identity(resource)));
-    let results = first.map(|resource| match describe(shard, resource) {
+    let may_see = |it: &DescribeConfigsResource| {
+        let refused =
+            rights.allow_configs(Operation::DescribeConfigs, it.resource_type, &it.resource_name).err();
+        refused.map_or(Ok(()), |error| Err((error, refusal(error).unwrap_or_default())))
+    };
+    let results = first.map(|resource| match may_see(resource).and_then(|()| describe(shard, resource)) {
         Ok(lines) => answer(&asked, resource, lines),
         Err((error, message)) => DescribeConfigsResult {
             error_code: error.0,

@@ -5,12 +5,13 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_groups_response::DescribedGroup;
 use protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 
-use super::{Asker, Caller, GROUP_OPERATIONS, GroupQuestion, Reply, Request};
+use super::{Asker, Caller, GroupQuestion, Reply, Request};
 use crate::shard::Shard;
 
 const QUESTION: GroupQuestion<String, Result<DescribedGroup, ErrorCode>> = GroupQuestion {
@@ -29,11 +30,16 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
         return refused;
     }
     let include_operations = asked.include_authorized_operations;
-    let asking: Vec<_> = asked
-        .groups
-        .into_iter()
-        .map(|group| (group.clone(), QUESTION.ask(shard, asker.clone(), &group.clone(), group)))
-        .collect();
+    let rights = shard.rights(caller, header.key);
+    let asking = asked.groups.into_iter().map(|group| {
+        let asking = match rights.allow(Operation::Describe, Resource::group(&group)) {
+            true => QUESTION.ask(shard, asker.clone(), &group, group.clone()),
+            false => QUESTION.refuse(ErrorCode::GROUP_AUTHORIZATION_FAILED),
+        };
+        (group, asking)
+    });
+    let asking: Vec<_> = asking.collect();
+    let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
         let mut groups = Vec::with_capacity(asking.len());
         for (group_id, described) in asking {
@@ -43,7 +49,8 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
                 ..DescribedGroup::default()
             });
             if include_operations && group.error_code == ErrorCode::NONE.0 {
-                group.authorized_operations = GROUP_OPERATIONS;
+                let rights = shard.rights(&caller, header.key);
+                group.authorized_operations = rights.operations(Resource::group(&group.group_id));
             }
             groups.push(group);
         }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use cluster::access::{Operation, Resource};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::describe_log_dirs_response::{
@@ -21,8 +22,12 @@ use crate::partition::home::Home;
 use crate::shard::Shard;
 use crate::shard::log_dirs::Wanted;
 
-pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<DescribeLogDirsRequest>) -> Reply {
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeLogDirsRequest>) -> Reply {
     let (header, asked) = (request.header, request.body);
+    if !shard.rights(caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
+        let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED.0;
+        return header.reply(&DescribeLogDirsResponse { error_code, ..DescribeLogDirsResponse::default() });
+    }
     let wanted = wanted(asked);
     let shard = shard.clone();
     Reply::Later(Box::pin(async move {

@@ -5,6 +5,7 @@
 use std::collections::HashSet;
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::controller::invalid_topic_name;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
@@ -14,27 +15,36 @@ use storage::producers::Producer;
 
 use super::{Caller, Reply, Request};
 use crate::partition::error_code;
+use crate::shard::access::refusal;
 use crate::shard::{PartitionId, Shard};
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
-    _caller: &Caller,
+    caller: &Caller,
     request: Request<DescribeProducersRequest>,
 ) -> Reply {
     let (header, asked) = (request.header, request.body);
     if let Some(refused) = super::too_many(asked.topics.iter().map(|topic| topic.partition_indexes.len())) {
         return refused;
     }
+    let rights = shard.rights(caller, header.key);
     let mut answer = DescribeProducersResponse::default();
     let (mut works, mut places) = (Vec::new(), Vec::new());
     for (topic_at, topic) in asked.topics.into_iter().enumerate() {
-        let invalid = invalid_topic_name(&topic.name);
+        let denied = || {
+            let error = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+            let may_see = rights.allow(Operation::Read, Resource::topic(&topic.name));
+            (!may_see).then(|| (error, refusal(error)))
+        };
+        let invalid = invalid_topic_name(&topic.name)
+            .map(|reason| (ErrorCode::INVALID_TOPIC_EXCEPTION, Some(reason)))
+            .or_else(denied);
         // Once each: a small request would have a huge answer else.
         let mut seen = HashSet::new();
         let once = topic.partition_indexes.into_iter().filter(|index| seen.insert(*index));
         let partitions =
             once.enumerate().map(|(at, index)| match (&invalid, shard.partition_id(&topic.name, index)) {
-                (Some(reason), _) => refused(index, ErrorCode::INVALID_TOPIC_EXCEPTION, Some(reason.clone())),
+                (Some((error, reason)), _) => refused(index, *error, reason.clone()),
                 (None, Ok(id)) => {
                     works.push((id, ()));
                     places.push((topic_at, at));
@@ -80,7 +90,7 @@ fn refused(partition_index: i32, error: ErrorCode, message: Option<String>) -> P
 }
 
 fn describe(shard: &Rc<Shard>, id: PartitionId, (): ()) -> LocalFuture<'static, PartitionResponse> {
-    let partition = shard.partition(id);
+    let partition = shard.partition(id).and_then(|it| it.check_led().map(|()| it));
     Box::pin(async move {
         let opened = match partition {
             Ok(partition) => partition.opened().await.map_err(|error| error_code(&error)),

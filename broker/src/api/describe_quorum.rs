@@ -5,6 +5,7 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
@@ -14,11 +15,20 @@ use reactor::host;
 use super::{Caller, Reply, Request};
 use crate::controller::{METADATA_NAME, Quorum};
 use crate::shard::Shard;
+use crate::shard::access::refusal;
 
 const DIRECTORIES_FROM: i16 = 2;
 
-pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<DescribeQuorumRequest>) -> Reply {
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeQuorumRequest>) -> Reply {
     let (header, asked) = (request.header, request.body);
+    if !shard.rights(caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
+        let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+        return header.reply(&DescribeQuorumResponse {
+            error_code: error.0,
+            error_message: refusal(error),
+            ..DescribeQuorumResponse::default()
+        });
+    }
     if !is_metadata_log(&asked.topics) {
         return header.reply(&unknown(asked.topics));
     }

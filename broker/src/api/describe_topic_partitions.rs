@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::controller::{invalid_topic_name, is_internal_topic};
 use cluster::metadata::{Image, NO_LEADER, Partition, Topic};
 use protocol::error_code::ErrorCode;
@@ -14,7 +15,8 @@ use protocol::messages::describe_topic_partitions_response::{
 };
 use protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 
-use super::{Caller, Reply, Request, TOPIC_OPERATIONS};
+use super::{Caller, Reply, Request};
+use crate::shard::access::Rights;
 use crate::shard::{PartitionId, Shard};
 
 pub(crate) fn handle(
@@ -32,16 +34,37 @@ pub(crate) fn handle(
     if asked.cursor.is_some() && (from.1 < 0 || !is_asked) {
         return header.reply(&refused(&asked, ErrorCode::INVALID_REQUEST));
     }
+    let rights = shard.rights(caller, header.key);
     if asked.topics.is_empty() {
-        let names = image.topics.from(from.0).map(|topic| topic.name.to_string());
-        let names: Vec<_> = names.collect();
-        let page = page(&image, caller, names.into_iter(), from, limit as usize);
-        return header.reply(&by_core(shard, caller, page));
+        let may_see = |name: &String| rights.show(Operation::Describe, Resource::topic(name));
+        let names = image.topics.from(from.0).map(|topic| topic.name.to_string()).filter(may_see);
+        let page = page(&image, caller, names, from, limit as usize);
+        return header.reply(&by_core(shard, caller, with_operations(rights, page)));
     }
     let names: BTreeSet<_> = asked.topics.iter().map(|topic| topic.name.clone()).collect();
-    let names: Vec<_> = names.into_iter().filter(|name| name.as_str() >= from.0).collect();
+    let names = names.into_iter().filter(|name| name.as_str() >= from.0);
+    let may_see = |name: &String| rights.allow(Operation::Describe, Resource::topic(name));
+    let (names, denied): (Vec<_>, Vec<_>) = names.partition(may_see);
     let page = page(&image, caller, names.into_iter(), from, limit as usize);
-    header.reply(&by_core(shard, caller, page))
+    let mut answer = with_operations(rights, page);
+    answer.topics.extend(denied.into_iter().map(|name| DescribeTopicPartitionsResponseTopic {
+        error_code: ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
+        name: Some(name),
+        ..DescribeTopicPartitionsResponseTopic::default()
+    }));
+    header.reply(&by_core(shard, caller, answer))
+}
+
+/// What the caller may do with each topic.
+fn with_operations(
+    rights: Rights<'_>,
+    mut answer: DescribeTopicPartitionsResponse,
+) -> DescribeTopicPartitionsResponse {
+    for topic in &mut answer.topics {
+        let name = topic.name.as_deref().unwrap_or_default();
+        topic.topic_authorized_operations = rights.operations(Resource::topic(name));
+    }
+    answer
 }
 
 /// With cores in the place of this broker, for who is told of them.
@@ -113,7 +136,6 @@ fn unknown(name: String) -> DescribeTopicPartitionsResponseTopic {
         error_code: error.0,
         is_internal: is_internal_topic(&name),
         name: Some(name),
-        topic_authorized_operations: TOPIC_OPERATIONS,
         ..DescribeTopicPartitionsResponseTopic::default()
     }
 }
@@ -128,7 +150,7 @@ fn known(
         topic_id: topic.id,
         is_internal: is_internal_topic(&topic.name),
         partitions,
-        topic_authorized_operations: TOPIC_OPERATIONS,
+        ..DescribeTopicPartitionsResponseTopic::default()
     }
 }
 

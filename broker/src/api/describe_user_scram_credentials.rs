@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::metadata::Security;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_user_scram_credentials_response::{
@@ -14,12 +15,16 @@ use protocol::messages::{DescribeUserScramCredentialsRequest, DescribeUserScramC
 
 use super::{Caller, Reply, Request};
 use crate::shard::Shard;
+use crate::shard::access::refusal;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
-    _caller: &Caller,
+    caller: &Caller,
     request: Request<DescribeUserScramCredentialsRequest>,
 ) -> Reply {
+    if !shard.rights(caller, request.header.key).allow(Operation::Describe, Resource::CLUSTER) {
+        return request.header.reply(&denied(request.body));
+    }
     let image = shard.image.borrow();
     // How often each is asked for. Nobody in particular: everybody.
     let mut users: BTreeMap<&str, usize> = BTreeMap::new();
@@ -31,6 +36,22 @@ pub(crate) fn handle(
     }
     let results = users.into_iter().map(|(user, times)| described(&image.security, user, times)).collect();
     request.header.reply(&DescribeUserScramCredentialsResponse { results, ..Default::default() })
+}
+
+/// Kafka: whoever asks for all users gets no answer at all; here this one.
+fn denied(asked: DescribeUserScramCredentialsRequest) -> DescribeUserScramCredentialsResponse {
+    let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+    let users = asked.users.into_iter().flatten().map(|_| DescribeUserScramCredentialsResult {
+        error_code: error.0,
+        error_message: refusal(error),
+        ..DescribeUserScramCredentialsResult::default()
+    });
+    DescribeUserScramCredentialsResponse {
+        error_code: error.0,
+        error_message: refusal(error),
+        results: users.collect(),
+        ..DescribeUserScramCredentialsResponse::default()
+    }
 }
 
 fn described(security: &Security, user: &str, times: usize) -> DescribeUserScramCredentialsResult {

@@ -4,18 +4,24 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::controller::{Command, Reply as Decided};
 use protocol::error_code::ErrorCode;
+use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
 use super::{Caller, Reply, Request};
 use crate::shard::Shard;
+use crate::shard::access::refusal;
 
-pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<ElectLeadersRequest>) -> Reply {
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ElectLeadersRequest>) -> Reply {
     let (header, asked) = (request.header, request.body);
     let partitions = asked.topic_partitions.iter().flatten().map(|topic| topic.partitions.len());
     if let Some(refused) = super::too_many(partitions) {
         return refused;
+    }
+    if !shard.rights(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+        return header.reply(&denied(asked));
     }
     let deciding = shard.decide(Command::ElectLeaders(asked));
     Reply::Later(Box::pin(async move {
@@ -28,4 +34,19 @@ pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<Elect
             }),
         }
     }))
+}
+
+fn denied(asked: ElectLeadersRequest) -> ElectLeadersResponse {
+    let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+    let partition =
+        |partition_id| PartitionResult { partition_id, error_code: error.0, error_message: refusal(error) };
+    let topics = asked.topic_partitions.unwrap_or_default().into_iter().map(|it| ReplicaElectionResult {
+        topic: it.topic,
+        partition_result: it.partitions.into_iter().map(partition).collect(),
+    });
+    ElectLeadersResponse {
+        error_code: error.0,
+        replica_election_results: topics.collect(),
+        ..ElectLeadersResponse::default()
+    }
 }

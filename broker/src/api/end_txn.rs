@@ -5,6 +5,7 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::machine::ProducerEpoch;
 use cluster::transactions::{ClientVersion, EndTxn};
 use protocol::error_code::ErrorCode;
@@ -16,9 +17,13 @@ use crate::shard::Shard;
 const FENCED_FROM: i16 = 2;
 const RAISES_EPOCH_FROM: i16 = 5;
 
-pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<EndTxnRequest>) -> Reply {
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<EndTxnRequest>) -> Reply {
     let (header, asked, shard) = (request.header, request.body, shard.clone());
     let refused = |error: ErrorCode| EndTxnResponse { error_code: error.0, ..EndTxnResponse::default() };
+    let rights = shard.rights(caller, header.key);
+    if !rights.allow(Operation::Write, Resource::transactional_id(&asked.transactional_id)) {
+        return header.reply(&refused(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED));
+    }
     if asked.transactional_id.is_empty() {
         return header.reply(&refused(ErrorCode::INVALID_REQUEST));
     }

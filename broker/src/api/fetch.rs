@@ -1,16 +1,19 @@
 //! Fetch (1), versions 4-18.
 //!
-//! Consumer reads. 7: sessions (KIP-227, `fetch_sessions.rs`). 9: leader epochs are checked (KIP-320). 12: flexible,
+//! Consumers and followers read. 7: sessions (KIP-227, `fetch_sessions.rs`). 9: leader epochs are checked (KIP-320). 12: flexible,
 //! diverging epochs (KIP-595). 13: topics by id (KIP-516). 16: node endpoints (KIP-951). 18: the
 //! follower's high watermark.
-//! Left out: followers and preferred read replicas, until there are other replicas.
+//! A consumer that says its rack may be sent to a replica there (KIP-392).
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster::access::{Operation, Resource};
 use cluster::metadata::Image;
+use cluster::replication::Fetched;
+use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::fetch::{EpochEndOffset, FetchAnswer, FetchRequestView};
 use protocol::leader_hint::NodeEndpoint;
@@ -21,16 +24,20 @@ use storage::disk::LocalFuture;
 use super::{Caller, Header, Reason, Reply, Request, Response};
 use crate::partition::read::{Ask, Found, keep};
 use crate::shard::Shard;
+use crate::shard::access::Rights;
 use crate::shard::fetch_sessions::{self, Asked, Key, Plan, Said, Told, TopicRef, Wanted};
-use crate::shard::reads::{Goal, LeftWaiting, Read, has_enough};
+use crate::shard::reads::{Goal, Read, has_enough};
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
-    let (header, body) = (request.header, request.body);
+    let (header, client_id, body) = (request.header, request.client_id, request.body);
     let asked = match FetchRequestView::parse(&body, header.version) {
         Ok(asked) => asked,
         Err(error) => return Reply::Close(Reason::Undecodable(error)),
     };
-    let limits = Limits::of(&asked, shard.config.fetch_max_bytes);
+    let limits = Limits::of(&asked, bytes_max(shard, caller, &client_id, asked.replica_id));
+    // Kafka: who says no rack is served by the leader.
+    let rack = Some(asked.rack_id).filter(|rack| !rack.is_empty() && shard.config.replication.serves_near);
+    let rack = rack.map(|rack| String::from_utf8_lossy(rack).into_owned());
     let planned = plan(shard, wanted(&asked, header.version));
     let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
@@ -40,15 +47,20 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         };
         let plan = match planned {
             Ok(plan) => plan,
-            Err(error) => return refused(&shard, &header, error),
+            Err(error) => return empty(&shard, &header, error, 0, 0),
         };
         // Kafka: the whole request is refused, unless none of it can be read anyway.
         if !limits.isolation_is_known && plan.partitions.iter().any(|(key, _)| is_there(&shard, key)) {
             return refused_whole(&shard, &header, &body);
         }
-        let found = fetch(&shard, &caller.left_waiting, &plan, &limits).await;
+        let found = fetch(&shard, &caller, &plan, &limits, rack.as_deref()).await;
+        let wait_ms = throttle_time_ms(&shard, &caller, &client_id, &limits, &found);
+        if wait_ms > 0 {
+            // Kafka: nothing is said, and the session goes on as if nothing had been asked.
+            return empty(&shard, &header, ErrorCode::NONE, plan.session().unwrap_or(0), wait_ms);
+        }
         // Who is told of cores has to ask for them.
-        let caller = Some(&caller).filter(|it| !limits.as_follower && shard.core_nodes(it).is_none());
+        let caller = Some(&caller).filter(|it| limits.follower.is_none() && shard.core_nodes(it).is_none());
         answer(&shard, caller, &header, plan, found).await
     }))
 }
@@ -81,7 +93,8 @@ fn is_there(shard: &Shard, key: &Key) -> bool {
 struct Limits {
     isolation_is_known: bool,
     committed: bool,
-    as_follower: bool,
+    /// A broker with a replica, and the epoch of its registration.
+    follower: Option<(i32, i64)>,
     bytes_min: usize,
     /// None: less than nothing. Kafka then refuses the first partition and goes on with 0.
     bytes_max: Option<usize>,
@@ -94,7 +107,7 @@ impl Limits {
         Self {
             isolation_is_known: matches!(asked.isolation_level, 0 | 1),
             committed: asked.isolation_level == 1,
-            as_follower: asked.replica_id >= 0,
+            follower: (asked.replica_id >= 0).then_some((asked.replica_id, asked.replica_epoch)),
             bytes_min: usize::try_from(asked.min_bytes.min(bytes_max)).unwrap_or(0),
             bytes_max: usize::try_from(bytes_max).ok(),
             patience: Duration::from_millis(u64::try_from(asked.max_wait_ms).unwrap_or(0)),
@@ -102,12 +115,38 @@ impl Limits {
     }
 }
 
-/// The session cannot serve the request: an error and no partitions.
-fn refused(shard: &Shard, header: &Header, error: ErrorCode) -> Reply {
+/// Most bytes of an answer. Kafka: no more than the client's quota would ever let through.
+fn bytes_max(shard: &Shard, caller: &Caller, client_id: &[u8], replica_id: i32) -> i32 {
+    let bytes_max = shard.config.fetch_max_bytes;
+    if replica_id >= 0 || !shard.quotas.are_set() {
+        return bytes_max;
+    }
+    i32::try_from(shard.fetch_bytes_max(caller, client_id)).map_or(bytes_max, |max| max.min(bytes_max))
+}
+
+/// How long the client has to wait before it gets what was found. Brokers with replicas have no quota.
+fn throttle_time_ms(
+    shard: &Shard,
+    caller: &Caller,
+    client_id: &[u8],
+    limits: &Limits,
+    found: &[Found],
+) -> i32 {
+    if limits.follower.is_some() {
+        caller.account.forgive();
+    }
+    if limits.follower.is_some() || !shard.quotas.are_set() {
+        return 0;
+    }
+    shard.take_fetched(caller, client_id, found.iter().map(|found| found.bytes).sum())
+}
+
+/// No partitions: the session cannot serve the request, or the client has to wait.
+fn empty(shard: &Shard, header: &Header, error: ErrorCode, session_id: i32, throttle_time_ms: i32) -> Reply {
     let mut writer = shard.fetch_writer.borrow_mut();
     let mut parts = Vec::new();
     let written = writer
-        .begin(header.version, header.correlation_id, 0, error, 0, 0)
+        .begin(header.version, header.correlation_id, throttle_time_ms, error, session_id, 0)
         .and_then(|()| writer.finish(&[], &mut parts));
     written.map_or_else(|error| header.unanswerable(&error), |()| Reply::Now(Response { parts }))
 }
@@ -159,9 +198,16 @@ fn wanted(asked: &FetchRequestView<'_>, version: i16) -> Asked {
 }
 
 /// Reads until there is enough to say, or patience ends.
-async fn fetch(shard: &Rc<Shard>, left: &LeftWaiting, plan: &Plan, limits: &Limits) -> Vec<Found> {
+async fn fetch(
+    shard: &Rc<Shard>,
+    caller: &Caller,
+    plan: &Plan,
+    limits: &Limits,
+    rack: Option<&str>,
+) -> Vec<Found> {
+    let left = &caller.left_waiting;
     let deadline_ns = host().now_ns() + limits.patience.as_nanos() as u64;
-    let (mut found, mut reads, places) = prepare(shard, plan, limits);
+    let (mut found, mut reads, places) = prepare(shard, caller, plan, limits, rack);
     // Refusals are something to say.
     let is_urgent = reads.is_empty() || reads.len() < found.len();
     let bytes_max = limits.bytes_max.unwrap_or(0);
@@ -183,23 +229,39 @@ async fn fetch(shard: &Rc<Shard>, left: &LeftWaiting, plan: &Plan, limits: &Limi
 
 fn says_enough(found: &[Found], limits: &Limits) -> bool {
     has_enough(found, limits.bytes_min)
-        || found.iter().any(|one| one.error.is_err() || one.diverging.is_some())
+        || found.iter().any(|one| one.error.is_err() || one.diverging.is_some() || one.preferred >= 0)
 }
 
 /// A place for each partition of the plan, filled with its refusal if it is not served here; what is to
 /// be read of the others, and their places.
-fn prepare(shard: &Shard, plan: &Plan, limits: &Limits) -> (Vec<Found>, Vec<Read>, Vec<usize>) {
+fn prepare(
+    shard: &Shard,
+    caller: &Caller,
+    plan: &Plan,
+    limits: &Limits,
+    rack: Option<&str>,
+) -> (Vec<Found>, Vec<Read>, Vec<usize>) {
     let mut found = Vec::with_capacity(plan.partitions.len());
     let (mut reads, mut places) = (Vec::new(), Vec::new());
+    let mut may_read = may_read(shard.rights(caller, ApiKey::Fetch), limits);
     for (at, (key, wanted)) in plan.partitions.iter().enumerate() {
-        found.push(match shard.find(key.topic.key(), key.partition) {
+        let is_found = match may_read(&key.topic) {
+            true => shard.find(key.topic.key(), key.partition),
+            false => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+        };
+        found.push(match is_found {
             Ok(id) => {
                 let ask = Ask {
                     offset: wanted.offset,
                     leader_epoch: wanted.leader_epoch.max(-1),
                     last_fetched_epoch: wanted.last_fetched_epoch,
-                    as_follower: limits.as_follower,
+                    follower: limits.follower.map(|(replica_id, broker_epoch)| Fetched {
+                        replica_id,
+                        broker_epoch,
+                        offset: wanted.offset,
+                    }),
                     committed: limits.committed,
+                    near: rack.and_then(|rack| shard.nearer(id, rack)).unwrap_or(-1),
                 };
                 let is_refused = limits.bytes_max.is_none() && reads.is_empty();
                 let bytes_max = usize::try_from(wanted.bytes_max).ok().filter(|_| !is_refused);
@@ -211,6 +273,24 @@ fn prepare(shard: &Shard, plan: &Plan, limits: &Limits) -> (Vec<Found>, Vec<Read
         });
     }
     (found, reads, places)
+}
+
+/// Kafka: brokers with replicas need a right of their own, and then none on topics. A topic's partitions stand together, so each topic
+/// is asked for once.
+fn may_read<'a>(rights: Rights<'a>, limits: &Limits) -> impl FnMut(&'a TopicRef) -> bool {
+    let is_follower = limits.follower.is_some();
+    let are_all =
+        rights.are_all() || (is_follower && rights.allow(Operation::ClusterAction, Resource::CLUSTER));
+    let mut last: Option<(&TopicRef, bool)> = None;
+    move |topic| match last {
+        _ if are_all || is_follower => are_all,
+        Some((asked, may_read)) if asked == topic => may_read,
+        _ => {
+            let may_read = rights.allow_topic(Operation::Read, topic.key());
+            last = Some((topic, may_read));
+            may_read
+        }
+    }
 }
 
 /// Each core kept to the limits on its own: together they may have read more than may be said, and only one batch may be
@@ -323,7 +403,7 @@ fn endpoint<'a>(image: &'a Image, caller: &Caller, id: i32) -> Option<NodeEndpoi
 fn said(found: &Found) -> Said {
     Said {
         error: found.error,
-        has_records: found.bytes > 0,
+        has_records: found.bytes > 0 || found.preferred >= 0,
         diverges: found.diverging.is_some(),
         high_watermark: found.high_watermark,
         log_start_offset: found.log_start_offset,
@@ -339,6 +419,7 @@ fn partition_answer(index: i32, found: &Found) -> FetchAnswer<'_> {
         diverging_epoch: found
             .diverging
             .map(|it| EpochEndOffset { epoch: it.epoch, end_offset: it.end_offset }),
+        preferred_read_replica: found.preferred,
         // Kafka: an empty list where nothing was to be read, null where the log itself refused.
         aborted_transactions: found.aborted.as_deref(),
         ..FetchAnswer::error(index, found.error)

@@ -4,8 +4,10 @@
 //! answer comes when it is there. 1: kinds of keys. 4: several keys (KIP-699). 6: share groups.
 //! Left out: coordinators of share groups; no broker serves them yet.
 
+use std::collections::HashSet;
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource, ResourceType};
 use cluster::groups::Groups;
 use cluster::transactions::Transactions;
 use protocol::error_code::ErrorCode;
@@ -14,6 +16,7 @@ use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 
 use super::{Caller, Header, Reply, Request};
 use crate::shard::Shard;
+use crate::shard::access::refusal;
 use crate::shard::coordinators::Coordinated;
 
 const GROUP: i8 = 0;
@@ -28,9 +31,21 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<FindCo
         return refused;
     }
     let keys = if header.version < SEVERAL_KEYS_FROM { vec![asked.key] } else { asked.coordinator_keys };
+    let rights = shard.rights(caller, header.key);
+    let denied = |kind, error| {
+        let denied = keys.iter().filter(|name| !rights.allow(Operation::Describe, Resource { kind, name }));
+        Denied { keys: denied.cloned().collect(), error }
+    };
     let message = match asked.key_type {
-        GROUP => return find::<Groups>(shard, caller, header, keys),
-        TRANSACTION => return find::<Transactions>(shard, caller, header, keys),
+        GROUP => {
+            let denied = denied(ResourceType::Group, ErrorCode::GROUP_AUTHORIZATION_FAILED);
+            return find::<Groups>(shard, caller, header, keys, denied);
+        }
+        TRANSACTION => {
+            let error = ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+            let denied = denied(ResourceType::TransactionalId, error);
+            return find::<Transactions>(shard, caller, header, keys, denied);
+        }
         SHARE => "Coordinators of share groups are not served yet.",
         _ => "Unknown coordinator type.",
     };
@@ -40,23 +55,47 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<FindCo
     })
 }
 
-fn find<M: Coordinated>(shard: &Rc<Shard>, caller: &Caller, header: Header, keys: Vec<String>) -> Reply {
-    if shard.image.borrow().topics.by_name(&M::topic(&shard.config).name).is_some() {
-        return answer(&header, keys, |key| coordinator::<M>(shard, caller, key));
+/// What the caller may not ask for.
+struct Denied {
+    keys: HashSet<String>,
+    error: ErrorCode,
+}
+
+impl Denied {
+    fn or(&self, key: &str, find: impl FnOnce(&str) -> Coordinator) -> Coordinator {
+        if self.keys.contains(key) { refused(self.error) } else { find(key) }
+    }
+}
+
+fn find<M: Coordinated>(
+    shard: &Rc<Shard>,
+    caller: &Caller,
+    header: Header,
+    keys: Vec<String>,
+    denied: Denied,
+) -> Reply {
+    let is_there = shard.image.borrow().topics.by_name(&M::topic(&shard.config).name).is_some();
+    if is_there || keys.iter().all(|key| denied.keys.contains(key)) {
+        return answer(&header, keys, |key| denied.or(key, |key| coordinator::<M>(shard, caller, key)));
     }
     let creating = shard.create_topic_of::<M>();
     let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
         creating.await;
-        answer(&header, keys, |key| coordinator::<M>(&shard, &caller, key))
+        answer(&header, keys, |key| denied.or(key, |key| coordinator::<M>(&shard, &caller, key)))
     }))
 }
 
-/// This broker, as the caller reaches it, coordinates everything, but for what is kept in a partition that is offline.
+/// Whoever leads the partition that keeps it, as the caller reaches it; nobody, if that is offline.
 fn coordinator<M: Coordinated>(shard: &Shard, caller: &Caller, key: &str) -> Coordinator {
     let image = shard.image.borrow();
     let partition = shard.partition_of::<M>(key).filter(|id| shard.home(*id).is_some());
-    let here = match (shard.core_nodes(caller), partition) {
+    let leader = shard.partition_of::<M>(key).and_then(|id| shard.led_elsewhere(id));
+    let found = match (shard.core_nodes(caller), partition) {
+        _ if leader.is_some() => {
+            let broker = leader.and_then(|id| image.brokers.get(&id)).filter(|broker| !broker.is_fenced);
+            broker.and_then(|broker| Some((broker.id, broker.endpoint(&caller.listener)?)))
+        }
         (_, None) => None,
         (Some(cores), Some(id)) => {
             let core = shard.owner(id);
@@ -68,7 +107,7 @@ fn coordinator<M: Coordinated>(shard: &Shard, caller: &Caller, key: &str) -> Coo
             endpoint.map(|endpoint| (shard.config.node_id, endpoint))
         }
     };
-    match here {
+    match found {
         Some((node_id, endpoint)) => Coordinator {
             node_id,
             host: endpoint.host.clone(),
@@ -93,7 +132,7 @@ fn answer(header: &Header, keys: Vec<String>, find: impl Fn(&str) -> Coordinator
             error_message: match ErrorCode(found.error_code) {
                 ErrorCode::NONE => Some("NONE".to_owned()),
                 ErrorCode::COORDINATOR_NOT_AVAILABLE => Some("The coordinator is not available.".to_owned()),
-                _ => found.error_message,
+                error => found.error_message.or_else(|| refusal(error)),
             },
             node_id: found.node_id,
             host: found.host,

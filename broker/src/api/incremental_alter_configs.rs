@@ -14,11 +14,11 @@ use crate::shard::configs::Altered;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
-    _caller: &Caller,
+    caller: &Caller,
     request: Request<IncrementalAlterConfigsRequest>,
 ) -> Reply {
     let (header, asked) = (request.header, request.body);
-    let altering = shard.alter_configs(asked.into());
+    let altering = shard.alter_configs(shard.rights(caller, header.key), asked.into());
     Reply::Later(Box::pin(async move {
         let responses = altering.await.into_iter().map(said).collect();
         header.reply(&IncrementalAlterConfigsResponse {

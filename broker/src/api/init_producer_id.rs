@@ -6,6 +6,7 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource, ResourceType};
 use cluster::machine::ProducerEpoch;
 use cluster::transactions::InitProducerId;
 use protocol::error_code::ErrorCode;
@@ -16,7 +17,7 @@ use crate::shard::Shard;
 
 const FENCED_FROM: i16 = 4;
 
-pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<InitProducerIdRequest>) -> Reply {
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<InitProducerIdRequest>) -> Reply {
     let (header, asked) = (request.header, request.body);
     let refused = |error: ErrorCode| InitProducerIdResponse {
         error_code: error.0,
@@ -24,6 +25,22 @@ pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<InitP
         producer_epoch: -1,
         ..InitProducerIdResponse::default()
     };
+    let rights = shard.rights(caller, header.key);
+    // Kafka: who may write to any topic may do so without writing anything twice.
+    let (may_have_one, error) = match &asked.transactional_id {
+        Some(id) => (
+            rights.allow(Operation::Write, Resource::transactional_id(id)),
+            ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+        ),
+        None => (
+            rights.show(Operation::IdempotentWrite, Resource::CLUSTER)
+                || rights.allow_any(Operation::Write, ResourceType::Topic),
+            ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+        ),
+    };
+    if !may_have_one {
+        return header.reply(&refused(error));
+    }
     if (asked.producer_id == -1) != (asked.producer_epoch == -1) {
         return header.reply(&refused(ErrorCode::INVALID_REQUEST));
     }

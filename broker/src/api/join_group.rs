@@ -6,11 +6,12 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
-use super::{Asker, Caller, GroupQuestion, Reply, Request};
+use super::{Asker, Caller, GroupQuestion, Header, Reply, Request};
 use crate::shard::Shard;
 
 const QUESTION: GroupQuestion<JoinGroupRequest, JoinGroupResponse> = GroupQuestion {
@@ -23,10 +24,12 @@ const QUESTION: GroupQuestion<JoinGroupRequest, JoinGroupResponse> = GroupQuesti
 };
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<JoinGroupRequest>) -> Reply {
+    let rights = shard.rights(caller, request.header.key);
+    if !rights.allow(Operation::Read, Resource::group(&request.body.group_id)) {
+        return refuse(&request.header, ErrorCode::GROUP_AUTHORIZATION_FAILED);
+    }
     if request.body.group_id.is_empty() {
-        let protocol_name = no_protocol(request.header.version);
-        let refused = JoinGroupResponse { protocol_name, ..refused(ErrorCode::INVALID_GROUP_ID) };
-        return request.header.reply(&refused);
+        return refuse(&request.header, ErrorCode::INVALID_GROUP_ID);
     }
     let (asker, group) = (Asker::of(caller, &request), request.body.group_id.clone());
     let asking = QUESTION.ask(shard, asker, &group, request.body);
@@ -37,6 +40,11 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<JoinGr
         }
         request.header.reply(&answer)
     }))
+}
+
+fn refuse(header: &Header, error: ErrorCode) -> Reply {
+    let protocol_name = no_protocol(header.version);
+    header.reply(&JoinGroupResponse { protocol_name, ..refused(error) })
 }
 
 /// Version 7 brought null.

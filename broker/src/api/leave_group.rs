@@ -4,6 +4,7 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
@@ -21,6 +22,10 @@ const QUESTION: GroupQuestion<LeaveGroupRequest, LeaveGroupResponse> = GroupQues
 };
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<LeaveGroupRequest>) -> Reply {
+    let rights = shard.rights(caller, request.header.key);
+    if !rights.allow(Operation::Read, Resource::group(&request.body.group_id)) {
+        return request.header.reply(&refused(ErrorCode::GROUP_AUTHORIZATION_FAILED));
+    }
     if request.body.group_id.is_empty() {
         return request.header.reply(&refused(ErrorCode::INVALID_GROUP_ID));
     }

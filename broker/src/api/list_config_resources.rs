@@ -5,6 +5,7 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::metadata::{Image, ResourceKind};
 use protocol::error_code::ErrorCode;
 use protocol::messages::list_config_resources_response::ConfigResource;
@@ -15,10 +16,14 @@ use crate::shard::Shard;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
-    _caller: &Caller,
+    caller: &Caller,
     request: Request<ListConfigResourcesRequest>,
 ) -> Reply {
     let (header, asked) = (request.header, request.body);
+    if !shard.rights(caller, header.key).allow(Operation::DescribeConfigs, Resource::CLUSTER) {
+        let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED.0;
+        return header.reply(&ListConfigResourcesResponse { error_code, ..Default::default() });
+    }
     let Some(kinds) = kinds(header.version, &asked.resource_types) else {
         let error_code = ErrorCode::UNSUPPORTED_VERSION.0;
         return header.reply(&ListConfigResourcesResponse { error_code, ..Default::default() });

@@ -4,6 +4,7 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::groups::{Asked, Command, Groups, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
@@ -24,7 +25,16 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListGr
         })
     };
     let asking = shard.ask_all::<Groups>(question);
-    Reply::Later(Box::pin(async move { header.reply(&answer(asking.await)) }))
+    let sees_all = shard.rights(caller, header.key).show(Operation::Describe, Resource::CLUSTER);
+    let (shard, caller) = (shard.clone(), caller.clone());
+    Reply::Later(Box::pin(async move {
+        let mut answer = answer(asking.await);
+        if !sees_all {
+            let rights = shard.rights(&caller, header.key);
+            answer.groups.retain(|it| rights.show(Operation::Describe, Resource::group(&it.group_id)));
+        }
+        header.reply(&answer)
+    }))
 }
 
 /// Kafka: all groups of those partitions that could be asked, and the first error of the others.

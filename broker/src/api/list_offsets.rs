@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use protocol::error_code::ErrorCode;
 use protocol::messages::list_offsets_request::ListOffsetsPartition;
 use protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
@@ -16,6 +17,7 @@ use storage::disk::LocalFuture;
 use storage::log::Log;
 
 use super::{Caller, Reply, Request};
+use crate::partition::read::Reader;
 use crate::partition::{Partition, error_code};
 use crate::shard::{PartitionId, Shard};
 
@@ -34,30 +36,33 @@ const LEADER_EPOCHS_FROM: i16 = 4;
 /// What one partition's owner needs.
 struct Ask {
     partition: ListOffsetsPartition,
-    /// Only records of no open or aborted transaction count.
-    committed: bool,
+    reader: Reader,
 }
 
-pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<ListOffsetsRequest>) -> Reply {
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListOffsetsRequest>) -> Reply {
     let (header, asked) = (request.header, request.body);
     let version = header.version;
     if asked.replica_id == CONSUMER && !matches!(asked.isolation_level, 0 | 1) {
         return header.reply(&refused_whole(&asked));
     }
-    let committed = asked.replica_id == CONSUMER && asked.isolation_level == 1;
+    let reader = match asked.replica_id {
+        CONSUMER => Reader::Consumer { committed: asked.isolation_level == 1 },
+        _ => Reader::Follower,
+    };
+    let rights = shard.rights(caller, header.key);
     let mut answer = ListOffsetsResponse::default();
     let (mut works, mut places) = (Vec::new(), Vec::new());
     for (topic_at, (name, topic)) in one_of_each(asked).into_iter().enumerate() {
         let mut partitions = Vec::with_capacity(topic.len());
+        let may_see = rights.allow(Operation::Describe, Resource::topic(&name));
         for (at, (index, partition)) in topic.into_iter().enumerate() {
             let found = match partition {
+                _ if !may_see => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
                 None => Err(ErrorCode::INVALID_REQUEST),
                 Some(partition) if !is_known(partition.timestamp, version) => {
                     Err(ErrorCode::UNSUPPORTED_VERSION)
                 }
-                Some(partition) => {
-                    shard.partition_id(&name, index).map(|id| (id, Ask { partition, committed }))
-                }
+                Some(partition) => shard.partition_id(&name, index).map(|id| (id, Ask { partition, reader })),
             };
             let error = found.map(|work| {
                 works.push(work);
@@ -137,9 +142,13 @@ fn look_up(
 
 async fn find(partition: &Rc<Partition>, whole: &Ask) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
     let log = partition.opened().await.map_err(|error| error_code(&error))?;
-    let (asked, committed) = (&whole.partition, whole.committed);
+    let asked = &whole.partition;
+    partition.check_led()?;
     partition.check_leader_epoch(asked.current_leader_epoch)?;
-    let end = Partition::readable_end(&log, committed);
+    let end = partition.readable_end(&log, whole.reader);
+    if asked.timestamp == LATEST && whole.reader != Reader::Follower && !partition.knows_its_end(&log) {
+        return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
+    }
     let latest_epoch = log.latest_epoch().unwrap_or(partition.leader_epoch.get());
     let (timestamp, offset, leader_epoch) = match asked.timestamp {
         LATEST => (-1, end, latest_epoch),

@@ -4,15 +4,25 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
+use protocol::error_code::ErrorCode;
 use protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
 use super::{Caller, Reply, Request};
 use crate::shard::Shard;
+use crate::shard::access::refusal;
 
 pub(crate) fn handle(
-    _shard: &Rc<Shard>,
-    _caller: &Caller,
+    shard: &Rc<Shard>,
+    caller: &Caller,
     request: Request<ListPartitionReassignmentsRequest>,
 ) -> Reply {
-    request.header.reply(&ListPartitionReassignmentsResponse::default())
+    let header = request.header;
+    let may_see = shard.rights(caller, header.key).allow(Operation::Describe, Resource::CLUSTER);
+    let error = if may_see { ErrorCode::NONE } else { ErrorCode::CLUSTER_AUTHORIZATION_FAILED };
+    header.reply(&ListPartitionReassignmentsResponse {
+        error_code: error.0,
+        error_message: refusal(error),
+        ..ListPartitionReassignmentsResponse::default()
+    })
 }

@@ -4,6 +4,7 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::groups::subscription::TopicPattern;
 use cluster::transactions::{Command, ListFilter, Reply as Decided, TransactionState, Transactions};
 use protocol::error_code::ErrorCode;
@@ -13,11 +14,7 @@ use super::{Caller, Reply, Request};
 use crate::coordinator::{Answered, Question};
 use crate::shard::Shard;
 
-pub(crate) fn handle(
-    shard: &Rc<Shard>,
-    _caller: &Caller,
-    request: Request<ListTransactionsRequest>,
-) -> Reply {
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListTransactionsRequest>) -> Reply {
     let (header, asked) = (request.header, request.body);
     let pattern = match asked.transactional_id_pattern.as_deref().filter(|text| !text.is_empty()) {
         None => None,
@@ -42,9 +39,13 @@ pub(crate) fn handle(
         Box::new(move |ticket| Command::List(ticket, filter))
     };
     let asking = shard.ask_all::<Transactions>(question);
+    let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
         let mut answer = answer(asking.await);
         answer.unknown_state_filters = unknown_state_filters;
+        let rights = shard.rights(&caller, header.key);
+        let may_see = |id: &str| rights.show(Operation::Describe, Resource::transactional_id(id));
+        answer.transaction_states.retain(|it| may_see(&it.transactional_id));
         if let Some(pattern) = pattern {
             answer.transaction_states.retain(|it| pattern.matches(&it.transactional_id));
         }

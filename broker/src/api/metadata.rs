@@ -9,10 +9,12 @@ use std::collections::HashSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use cluster::access::{Operation, Resource};
 use cluster::controller::{CreateTopics, invalid_topic_name, is_internal_topic};
 use cluster::groups::Groups;
 use cluster::metadata::{Image, NO_LEADER, Partition, Topic};
 use cluster::transactions::Transactions;
+use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::metadata_request::MetadataRequestTopic;
@@ -27,7 +29,9 @@ use storage::disk::Class;
 use super::{Caller, Header, Reply, Request};
 use crate::config::groups::OFFSETS_TOPIC;
 use crate::config::transactions::TRANSACTIONS_TOPIC;
+use crate::shard::access::Rights;
 use crate::shard::core_nodes::CoreNodes;
+use crate::shard::quotas::Mutator;
 use crate::shard::whole_metadata::Asked;
 use crate::shard::{PartitionId, Shard};
 
@@ -36,19 +40,30 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Metada
     if let Some(error) = nonsense(&asked, header.version) {
         return header.reply(&refused(&asked, error));
     }
-    let image = shard.image.borrow();
+    let (image, rights) = (shard.image.borrow(), shard.rights(caller, header.key));
+    let operations = operations(&header, &asked);
     let topics = match &asked.topics {
         // Version 0 has no null: an empty list asks for all.
         Some(topics) if !topics.is_empty() || header.version > 0 => topics,
-        _ => return header.reply_shared(whole(shard, caller, &image, &header, &asked)),
+        _ if rights.are_all() => {
+            return header.reply_shared(whole(shard, caller, &image, &header, operations));
+        }
+        _ => {
+            let seen =
+                image.topics.iter().filter(|it| rights.show(Operation::Describe, Resource::topic(&it.name)));
+            let topics = seen.map(|topic| known(&image, caller, topic)).collect();
+            return header.reply(&answer(shard, caller, &image, topics, operations));
+        }
     };
-    let mut create = Vec::new();
+    let creates = shard.config.auto_create_topics_enable && asked.allow_auto_topic_creation;
+    let mut missing = Vec::new();
     let topics =
-        one_of_each(topics).into_iter().map(|topic| one(&image, caller, topic, &mut create)).collect();
-    let answer = answer(shard, caller, &image, topics, operations(&header, &asked));
+        one_of_each(topics).into_iter().map(|topic| one(&image, caller, rights, topic, &mut missing));
+    let mut answer = answer(shard, caller, &image, topics.collect(), operations);
     drop(image);
-    if shard.config.auto_create_topics_enable && asked.allow_auto_topic_creation {
-        auto_create(shard, create);
+    if creates {
+        let create = creatable(rights, missing, &mut answer.topics);
+        auto_create(shard, create, shard.mutator(caller, &request.client_id, true));
     }
     header.reply(&answer)
 }
@@ -59,9 +74,8 @@ fn whole(
     caller: &Caller,
     image: &Image,
     header: &Header,
-    asked: &MetadataRequest,
+    operations: Operations,
 ) -> Result<Bytes, EncodeError> {
-    let operations = operations(header, asked);
     let wanted = Asked {
         version: header.version,
         listener: caller.listener.clone(),
@@ -108,28 +122,29 @@ fn answer(
     let mut answer = MetadataResponse {
         brokers: brokers.collect(),
         cluster_id: Some(image.cluster_id.clone()),
-        controller_id: shard.config.node_id,
+        controller_id: shard.told_controller(),
         topics,
         ..MetadataResponse::default()
     };
     if let Some(cores) = shard.core_nodes(caller) {
-        tell_of_cores(&cores, image, &mut answer);
+        tell_of_cores(&cores, image, shard.config.node_id, &mut answer);
     }
+    let rights = shard.rights(caller, ApiKey::Metadata);
     if operations.of_topics {
-        answer
-            .topics
-            .iter_mut()
-            .for_each(|topic| topic.topic_authorized_operations = super::TOPIC_OPERATIONS);
+        for topic in answer.topics.iter_mut().filter(|topic| topic.error_code != DENIED.0) {
+            if let Some(name) = &topic.name {
+                topic.topic_authorized_operations = rights.operations(Resource::topic(name));
+            }
+        }
     }
     if operations.of_cluster {
-        answer.cluster_authorized_operations = super::CLUSTER_OPERATIONS;
+        answer.cluster_authorized_operations = rights.cluster_operations();
     }
     answer
 }
 
 /// Each core in the place of this broker.
-fn tell_of_cores(cores: &CoreNodes<'_>, image: &Image, answer: &mut MetadataResponse) {
-    let here = answer.controller_id;
+fn tell_of_cores(cores: &CoreNodes<'_>, image: &Image, here: i32, answer: &mut MetadataResponse) {
     let rack = answer.brokers.iter().find(|broker| broker.node_id == here).and_then(|it| it.rack.clone());
     answer.brokers.retain(|broker| broker.node_id != here);
     answer.brokers.extend(cores.endpoints(image).map(|(node_id, endpoint)| MetadataResponseBroker {
@@ -184,13 +199,15 @@ fn one_of_each(topics: &[MetadataRequestTopic]) -> Vec<&MetadataRequestTopic> {
     topics.filter(|topic| seen.insert(called(topic))).collect()
 }
 
-/// One topic asked for by name or id.
+/// One topic asked for by name or id. Nobody hears of a topic that he may not see whether there is one of that name; of an id he does.
 fn one(
     image: &Image,
     caller: &Caller,
+    rights: Rights<'_>,
     asked: &MetadataRequestTopic,
-    create: &mut Vec<String>,
+    absent: &mut Vec<String>,
 ) -> MetadataResponseTopic {
+    let may_see = |name: &str| rights.allow(Operation::Describe, Resource::topic(name));
     let unknown = |error: ErrorCode, name: Option<String>| MetadataResponseTopic {
         error_code: error.0,
         name,
@@ -200,20 +217,50 @@ fn one(
     // Java's clients name a topic asked by id with an empty text, not null.
     let Some(name) = asked.name.as_ref().filter(|_| asked.topic_id.is_zero()) else {
         return match image.topics.by_id(asked.topic_id) {
-            Some(topic) => known(image, caller, topic),
+            Some(topic) if may_see(&topic.name) => known(image, caller, topic),
+            Some(_) => unknown(DENIED, None),
             None => unknown(ErrorCode::UNKNOWN_TOPIC_ID, None),
         };
     };
+    if !may_see(name) {
+        return unknown(DENIED, Some(name.clone()));
+    }
     if let Some(topic) = image.topics.by_name(name) {
         return known(image, caller, topic);
     }
     let mut missing = unknown(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, Some(name.clone()));
-    if invalid_topic_name(name).is_none() {
-        create.push(name.clone());
-    } else {
+    absent.push(name.clone());
+    if invalid_topic_name(name).is_some() {
         missing.error_code = ErrorCode::INVALID_TOPIC_EXCEPTION.0;
     }
     missing
+}
+
+const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+
+/// Those of the absent topics that the caller may have created. Of the others it hears that it may not.
+fn creatable(
+    rights: Rights<'_>,
+    mut absent: Vec<String>,
+    answered: &mut [MetadataResponseTopic],
+) -> Vec<String> {
+    if !absent.is_empty() && !rights.show(Operation::Create, Resource::CLUSTER) {
+        let is_denied = |name: &mut String| !rights.allow(Operation::Create, Resource::topic(name));
+        let denied: HashSet<String> = absent.extract_if(.., is_denied).collect();
+        let is_denied = |topic: &&mut MetadataResponseTopic| {
+            topic.name.as_ref().is_some_and(|name| denied.contains(name))
+        };
+        for topic in answered.iter_mut().filter(is_denied) {
+            *topic = MetadataResponseTopic {
+                error_code: DENIED.0,
+                is_internal: topic.name.as_deref().is_some_and(is_internal_topic),
+                name: topic.name.take(),
+                ..MetadataResponseTopic::default()
+            };
+        }
+    }
+    absent.retain(|name| invalid_topic_name(name).is_none());
+    absent
 }
 
 fn known(image: &Image, caller: &Caller, topic: &Topic) -> MetadataResponseTopic {
@@ -248,7 +295,7 @@ fn described(image: &Image, caller: &Caller, partition: &Partition) -> MetadataR
 
 /// In the background, as Kafka: the client asks again. One command for all, and not for more than a little:
 /// what is left is created when it is asked for again.
-fn auto_create(shard: &Rc<Shard>, mut names: Vec<String>) {
+fn auto_create(shard: &Rc<Shard>, mut names: Vec<String>, mutator: Option<Mutator>) {
     let partitions = usize::try_from(shard.config.num_partitions).unwrap_or(1).max(1);
     names.truncate((CREATED_PARTITIONS_MAX / partitions).max(1));
     for internal in names.extract_if(.., |name| is_internal_topic(name)) {
@@ -263,7 +310,7 @@ fn auto_create(shard: &Rc<Shard>, mut names: Vec<String>) {
     }
     let ids = super::random_ids(names.len());
     let command = CreateTopics::with_defaults(names, ids, host().random());
-    host().spawn(Class::Append, shard.create_in_passing(command));
+    host().spawn(Class::Append, shard.create_in_passing(command, mutator));
 }
 
 /// Partitions that one request may have created by asking for topics that do not exist.

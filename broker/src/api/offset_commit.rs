@@ -5,6 +5,7 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
@@ -34,11 +35,18 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Offset
     let asker = Asker::of(caller, &request);
     let (header, mut asked) = (request.header, request.body);
     let by_id = header.version >= TOPIC_IDS_FROM;
+    let rights = shard.rights(caller, header.key);
     let mut answer = OffsetCommitResponse::default();
+    if !rights.allow(Operation::Read, Resource::group(&asked.group_id)) {
+        let denied = |topic| refused(topic, ErrorCode::GROUP_AUTHORIZATION_FAILED);
+        answer.topics.extend(asked.topics.into_iter().map(denied));
+        return header.reply(&answer);
+    }
     {
         let image = shard.image.borrow();
         let topics = std::mem::take(&mut asked.topics);
-        let known = topics.into_iter().filter_map(|topic| known(&image, topic, by_id, &mut answer.topics));
+        let known =
+            topics.into_iter().filter_map(|topic| known(&image, rights, topic, by_id, &mut answer.topics));
         asked.topics = known.collect();
     }
     if asked.topics.is_empty() {

@@ -4,6 +4,7 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
@@ -29,14 +30,22 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Offset
     }
     let asker = Asker::of(caller, &request);
     let (header, mut asked) = (request.header, request.body);
+    let rights = shard.rights(caller, header.key);
+    if !rights.allow(Operation::Delete, Resource::group(&asked.group_id)) {
+        return header.reply(&(QUESTION.refused)(ErrorCode::GROUP_AUTHORIZATION_FAILED));
+    }
     if asked.group_id.is_empty() {
         return header.reply(&(QUESTION.refused)(ErrorCode::INVALID_GROUP_ID));
     }
     let (mut known, mut unknown) = (Vec::new(), Vec::new());
     for topic in std::mem::take(&mut asked.topics) {
+        if !rights.allow(Operation::Read, Resource::topic(&topic.name)) {
+            unknown.push(refused(topic, ErrorCode::TOPIC_AUTHORIZATION_FAILED));
+            continue;
+        }
         let (there, missing) = split(shard, topic);
         known.extend(there);
-        unknown.extend(missing.map(refused));
+        unknown.extend(missing.map(|topic| refused(topic, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)));
     }
     if known.is_empty() {
         return header.reply(&OffsetDeleteResponse { topics: unknown, ..OffsetDeleteResponse::default() });
@@ -73,9 +82,8 @@ fn split(
     (part(there), part(missing))
 }
 
-fn refused(topic: OffsetDeleteRequestTopic) -> OffsetDeleteResponseTopic {
-    let error_code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0;
-    let partition = |index| OffsetDeleteResponsePartition { partition_index: index, error_code };
+fn refused(topic: OffsetDeleteRequestTopic, error: ErrorCode) -> OffsetDeleteResponseTopic {
+    let partition = |index| OffsetDeleteResponsePartition { partition_index: index, error_code: error.0 };
     OffsetDeleteResponseTopic {
         name: topic.name,
         partitions: topic.partitions.iter().map(|it| partition(it.partition_index)).collect(),

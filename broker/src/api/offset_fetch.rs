@@ -6,8 +6,10 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::groups::{Command, FetchOffsets, Reply as GroupReply};
 use cluster::metadata::Image;
+use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::offset_fetch_response::{
@@ -19,6 +21,7 @@ use storage::disk::LocalFuture;
 
 use super::{Asker, Caller, GroupQuestion, Reply, Request};
 use crate::shard::Shard;
+use crate::shard::access::Rights;
 
 const ERRORS_OF_THE_WHOLE_FROM: i16 = 2;
 const SEVERAL_GROUPS_FROM: i16 = 8;
@@ -50,7 +53,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Offset
         return refused;
     }
     let fetching: Vec<_> =
-        groups.into_iter().map(|group| fetch(shard, asker.clone(), group, require_stable)).collect();
+        groups.into_iter().map(|group| fetch(shard, caller, asker.clone(), group, require_stable)).collect();
     let shard = shard.clone();
     Reply::Later(Box::pin(async move {
         let mut groups = Vec::with_capacity(fetching.len());
@@ -81,34 +84,28 @@ fn only_group(asked: OffsetFetchRequest) -> OffsetFetchRequestGroup {
     OffsetFetchRequestGroup { group_id: asked.group_id, topics, ..OffsetFetchRequestGroup::default() }
 }
 
-/// One group's offsets. Topics asked by an id that nobody knows are answered here.
+/// One group's offsets. Topics asked by an id that nobody knows are answered here, and those that the caller may not see.
 fn fetch(
     shard: &Rc<Shard>,
+    caller: &Caller,
     asker: Asker,
     mut group: OffsetFetchRequestGroup,
     require_stable: bool,
 ) -> LocalFuture<'static, OffsetFetchResponseGroup> {
-    let version = asker.version;
-    let mut unknown = Vec::new();
-    if version >= TOPIC_IDS_FROM
-        && let Some(topics) = group.topics.take()
-    {
-        let image = shard.image.borrow();
-        let mut known = Vec::with_capacity(topics.len());
-        for mut topic in topics {
-            match image.topics.by_id(topic.topic_id) {
-                Some(found) => {
-                    topic.name = found.name.to_string();
-                    known.push(topic);
-                }
-                None => unknown.push(refused_topic(topic, ErrorCode::UNKNOWN_TOPIC_ID)),
-            }
-        }
-        group.topics = Some(known);
-    }
-    let id = group.group_id.clone();
+    let (version, id) = (asker.version, group.group_id.clone());
+    let rights = shard.rights(caller, ApiKey::OffsetFetch);
+    let may_see_group = rights.allow(Operation::Describe, Resource::group(&id));
     let failed = (version < ERRORS_OF_THE_WHOLE_FROM).then(|| group.topics.clone().unwrap_or_default());
-    let asking = QUESTION.ask(shard, asker, &id, FetchOffsets { group, require_stable });
+    let mut withheld = Vec::new();
+    // Those of a group that was asked for everything are judged when they are known.
+    let named = group.topics.take().filter(|_| may_see_group);
+    let asks_for_all = named.is_none();
+    group.topics = named.map(|topics| visible(&shard.image.borrow(), rights, version, topics, &mut withheld));
+    let asking = match may_see_group {
+        true => QUESTION.ask(shard, asker, &id, FetchOffsets { group, require_stable }),
+        false => QUESTION.refuse(ErrorCode::GROUP_AUTHORIZATION_FAILED),
+    };
+    let (shard, caller) = (shard.clone(), caller.clone());
     Box::pin(async move {
         let mut fetched = match asking.await {
             Ok(fetched) => fetched,
@@ -124,11 +121,42 @@ fn fetch(
                 let error = ErrorCode(fetched.error_code);
                 fetched.topics = topics.into_iter().map(|topic| refused_topic(topic, error)).collect();
             }
-            _ if fetched.error_code == 0 => fetched.topics.extend(unknown),
+            _ if fetched.error_code == 0 => fetched.topics.extend(withheld),
             _ => {}
+        }
+        if asks_for_all {
+            let rights = shard.rights(&caller, ApiKey::OffsetFetch);
+            fetched.topics.retain(|it| {
+                it.name.is_empty() || rights.show(Operation::Describe, Resource::topic(&it.name))
+            });
         }
         fetched
     })
+}
+
+/// Of topics that were asked for those of which the group is asked.
+fn visible(
+    image: &Image,
+    rights: Rights<'_>,
+    version: i16,
+    topics: Vec<OffsetFetchRequestTopics>,
+    withheld: &mut Vec<OffsetFetchResponseTopics>,
+) -> Vec<OffsetFetchRequestTopics> {
+    let mut visible = Vec::with_capacity(topics.len());
+    for mut topic in topics {
+        if version >= TOPIC_IDS_FROM {
+            let Some(found) = image.topics.by_id(topic.topic_id) else {
+                withheld.push(refused_topic(topic, ErrorCode::UNKNOWN_TOPIC_ID));
+                continue;
+            };
+            topic.name = found.name.to_string();
+        }
+        match rights.allow(Operation::Describe, Resource::topic(&topic.name)) {
+            true => visible.push(topic),
+            false => withheld.push(refused_topic(topic, ErrorCode::TOPIC_AUTHORIZATION_FAILED)),
+        }
+    }
+    visible
 }
 
 fn refused_topic(topic: OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchResponseTopics {

@@ -5,6 +5,7 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use protocol::error_code::ErrorCode;
 use protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
 use protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
@@ -17,20 +18,25 @@ use crate::shard::{PartitionId, Shard};
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
-    _caller: &Caller,
+    caller: &Caller,
     request: Request<OffsetForLeaderEpochRequest>,
 ) -> Reply {
     let (header, asked) = (request.header, request.body);
     if let Some(refused) = super::too_many(asked.topics.iter().map(|topic| topic.partitions.len())) {
         return refused;
     }
+    let rights = shard.rights(caller, header.key);
+    // Kafka: for brokers with replicas; else as for readers.
+    let sees_all = rights.show(Operation::ClusterAction, Resource::CLUSTER);
     let mut answer = OffsetForLeaderEpochResponse::default();
     let (mut works, mut places) = (Vec::new(), Vec::new());
     for (topic_at, topic) in asked.topics.into_iter().enumerate() {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
+        let may_see = sees_all || rights.allow(Operation::Describe, Resource::topic(&topic.topic));
         for (at, partition) in topic.partitions.into_iter().enumerate() {
             let mut result = refused(partition.partition, ErrorCode::NONE);
             match shard.partition_id(&topic.topic, partition.partition) {
+                _ if !may_see => result.error_code = ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
                 Ok(id) => {
                     works.push((id, partition));
                     places.push((topic_at, at));
@@ -73,6 +79,7 @@ async fn find(
     partition: &Rc<Partition>,
     asked: &OffsetForLeaderPartition,
 ) -> Result<EpochEndOffset, ErrorCode> {
+    partition.check_led()?;
     let log = partition.opened().await.map_err(|error| error_code(&error))?;
     partition.check_leader_epoch(asked.current_leader_epoch)?;
     let (leader_epoch, end_offset) = log.end_offset_for_epoch(asked.leader_epoch).unwrap_or((-1, -1));

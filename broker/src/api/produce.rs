@@ -2,26 +2,24 @@
 //!
 //! 7: zstd allowed (KIP-110). 8: record errors (KIP-467). 9: flexible. 10: the current leader in the
 //! answer (KIP-951). 11, 12: transactions' newer rules (KIP-890). 13: topics by id (KIP-516).
-//! Left out: transactions; whoever is in one is refused. acks=1 waits for stable storage like acks=-1:
-//! with one replica nothing less survives a kill.
+//! acks=1 waits for stable storage here, acks=-1 on all replicas in sync.
 
-use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster::access::{Operation, Resource};
 use cluster::machine::ProducerEpoch;
 use protocol::error_code::ErrorCode;
 use protocol::primitives::EncodeError;
 use protocol::produce::{ProduceAnswer, ProduceRequestView, ProduceResponseWriter, RecordErrorAnswer};
 use protocol::records::batch::BatchView;
-use reactor::host;
 use storage::disk::LocalFuture;
 
 use super::{Caller, Header, Reason, Reply, Request, finish};
-use crate::partition::append::Outcome;
+use crate::partition::append::{Outcome, Produced};
+use crate::patience::within;
 use crate::shard::verifying::TransactionalBatch;
 use crate::shard::{PartitionId, Shard};
 
@@ -34,8 +32,7 @@ const PATIENCE_MIN: Duration = Duration::from_secs(1);
 
 /// What one partition's owner needs.
 struct Append {
-    records: Bytes,
-    version: i16,
+    produced: Produced,
     transactional_id: Option<Arc<str>>,
     patience: Duration,
 }
@@ -47,7 +44,7 @@ enum Part {
     Appended,
 }
 
-pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<Bytes>) -> Reply {
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
     let (header, body) = (request.header, request.body);
     let asked = match ProduceRequestView::parse(&body, header.version) {
         Ok(asked) => asked,
@@ -55,16 +52,27 @@ pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<Bytes
     };
     let acks = asked.acks;
     let patience = Duration::from_millis(u64::try_from(asked.timeout_ms).unwrap_or(0)).max(PATIENCE_MIN);
-    // Kafka: transactional records in a request that names no transaction.
-    let is_nameless = asked.transactional_id.is_none() && has_transactional_records(&asked);
+    let rights = shard.rights(caller, header.key);
+    // Kafka: transactional records in a request that names no transaction, or not one of the caller's.
+    let is_not_its_own = match asked.transactional_id {
+        None => has_transactional_records(&asked),
+        Some(id) => {
+            let may_write =
+                || rights.allow(Operation::Write, Resource::transactional_id(&String::from_utf8_lossy(id)));
+            !rights.are_all() && has_transactional_records(&asked) && !may_write()
+        }
+    };
     let transactional_id: Option<Arc<str>> =
         asked.transactional_id.map(|id| String::from_utf8_lossy(id).into());
     let mut parts = Vec::with_capacity(asked.partition_count);
     let mut works = Vec::with_capacity(asked.partition_count);
     for topic in asked.topics() {
+        let may_write = is_not_its_own || rights.allow_topic(Operation::Write, topic.key);
         for partition in topic.partitions {
-            let found = if is_nameless {
+            let found = if is_not_its_own {
                 Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
+            } else if !may_write {
+                Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
             } else if !matches!(acks, -1..=1) {
                 Err(ErrorCode::INVALID_REQUIRED_ACKS)
             } else if shard.is_internal(topic.key) && request.client_id != ADMIN_CLIENT {
@@ -76,7 +84,8 @@ pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<Bytes
                 Ok(id) => {
                     let records = partition.slice_of(&body).unwrap_or_default();
                     let transactional_id = transactional_id.clone();
-                    works.push((id, Append { records, version: header.version, transactional_id, patience }));
+                    let produced = Produced { records, version: header.version, by_all: acks == -1 };
+                    works.push((id, Append { produced, transactional_id, patience }));
                     parts.push(Part::Appended);
                 }
                 Err(error) => parts.push(Part::Refused(Outcome::refused(error))),
@@ -105,12 +114,12 @@ fn append(shard: &Rc<Shard>, id: PartitionId, asked: Append) -> LocalFuture<'sta
     match shard.partition(id) {
         Ok(partition) => {
             shard.metrics.produced_batches.add(1);
-            shard.metrics.produced_bytes.add(asked.records.len() as u64);
+            shard.metrics.produced_bytes.add(asked.produced.records.len() as u64);
             let appending = match transactional_batch(&asked) {
                 Some(batch) => shard.append_in_transaction(id, partition, batch),
-                None => partition.append(asked.records, asked.version),
+                None => partition.append(asked.produced),
             };
-            Box::pin(within(asked.patience, appending))
+            Box::pin(in_time(asked.patience, appending))
         }
         Err(error) => Box::pin(std::future::ready(Outcome::refused(error))),
     }
@@ -119,23 +128,17 @@ fn append(shard: &Rc<Shard>, id: PartitionId, asked: Append) -> LocalFuture<'sta
 /// What has to be known of records that belong to a transaction.
 fn transactional_batch(asked: &Append) -> Option<TransactionalBatch> {
     let transactional_id = asked.transactional_id.clone()?;
-    let batch = BatchView::parse(&asked.records).ok()?;
+    let batch = BatchView::parse(&asked.produced.records).ok()?;
     (batch.is_transactional() && batch.has_producer_id()).then(|| TransactionalBatch {
-        records: asked.records.clone(),
-        version: asked.version,
+        produced: asked.produced.clone(),
         transactional_id,
         producer: ProducerEpoch { producer_id: batch.producer_id(), epoch: batch.producer_epoch() },
     })
 }
 
 /// Kafka: when the time is over the records stay where they are. They may still become durable, and a retry finds them.
-async fn within(patience: Duration, mut appending: LocalFuture<'static, Outcome>) -> Outcome {
-    let mut over = host().sleep(patience);
-    poll_fn(|context| match appending.as_mut().poll(context) {
-        Poll::Pending => over.as_mut().poll(context).map(|()| Outcome::refused(ErrorCode::REQUEST_TIMED_OUT)),
-        outcome => outcome,
-    })
-    .await
+async fn in_time(patience: Duration, appending: LocalFuture<'static, Outcome>) -> Outcome {
+    within(patience, appending).await.unwrap_or_else(|| Outcome::refused(ErrorCode::REQUEST_TIMED_OUT))
 }
 
 /// Kafka: with acks=0 there is no answer, and an error closes the connection.
@@ -208,9 +211,9 @@ mod tests {
             let said = said.clone();
             Box::pin(async move {
                 let patience = Duration::from_millis(20);
-                let hung = within(patience, Box::pin(pending())).await;
+                let hung = in_time(patience, Box::pin(pending())).await;
                 let refused =
-                    within(patience, Box::pin(ready(Outcome::refused(ErrorCode::INVALID_RECORD)))).await;
+                    in_time(patience, Box::pin(ready(Outcome::refused(ErrorCode::INVALID_RECORD)))).await;
                 let errors = (hung.error, refused.error);
                 said.store(
                     errors == (ErrorCode::REQUEST_TIMED_OUT, ErrorCode::INVALID_RECORD),

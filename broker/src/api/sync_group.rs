@@ -5,6 +5,7 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{SyncGroupRequest, SyncGroupResponse};
@@ -28,6 +29,10 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SyncGr
     let is_named = request.body.protocol_type.is_some() && request.body.protocol_name.is_some();
     if request.header.version >= PROTOCOLS_FROM && !is_named {
         return request.header.reply(&refused(ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
+    }
+    let rights = shard.rights(caller, request.header.key);
+    if !rights.allow(Operation::Read, Resource::group(&request.body.group_id)) {
+        return request.header.reply(&refused(ErrorCode::GROUP_AUTHORIZATION_FAILED));
     }
     if request.body.group_id.is_empty() {
         return request.header.reply(&refused(ErrorCode::INVALID_GROUP_ID));

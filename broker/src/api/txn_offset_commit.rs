@@ -6,6 +6,7 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::groups::{Command, Groups, Reply as GroupReply, TransactionalCommit};
 use cluster::machine::ProducerEpoch;
 use cluster::transactions::{AddPartitions, ClientVersion};
@@ -21,8 +22,8 @@ use protocol::messages::{
 
 use super::{Asker, Caller, GroupQuestion, Reply, Request};
 use crate::config::groups::OFFSETS_TOPIC;
-use crate::shard::Shard;
 use crate::shard::offsets::{known, merge, refused as refused_topic};
+use crate::shard::{PartitionId, Shard};
 
 const ABORTABLE_FROM: i16 = 4;
 const ADDS_FROM: i16 = 5;
@@ -47,26 +48,46 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<TxnOff
     let producer = ProducerEpoch { producer_id: asked.producer_id, epoch: asked.producer_epoch };
     let id = asked.transactional_id.clone();
     let mut offsets = offsets_of(asked);
+    let rights = shard.rights(caller, header.key);
+    let error = match () {
+        () if !rights.allow(Operation::Write, Resource::transactional_id(&id)) => {
+            ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+        }
+        () if !rights.allow(Operation::Read, Resource::group(&offsets.group_id)) => {
+            ErrorCode::GROUP_AUTHORIZATION_FAILED
+        }
+        () => ErrorCode::NONE,
+    };
+    if error.is_err() {
+        let topics = offsets.topics.into_iter().map(|topic| refused_topic(topic, error));
+        return header.reply(&answer(topics.collect()));
+    }
     let mut refused = Vec::new();
     {
         let image = shard.image.borrow();
         let by_id = header.version >= TOPIC_IDS_FROM;
         let topics = std::mem::take(&mut offsets.topics);
-        offsets.topics =
-            topics.into_iter().filter_map(|topic| known(&image, topic, by_id, &mut refused)).collect();
+        offsets.topics = topics
+            .into_iter()
+            .filter_map(|topic| known(&image, rights, topic, by_id, &mut refused))
+            .collect();
     }
     if offsets.topics.is_empty() {
         return header.reply(&answer(refused));
     }
+    let Some(partition) = shard.partition_of::<Groups>(&offsets.group_id) else {
+        let topics = offsets.topics.into_iter().map(|topic| refused_topic(topic, ErrorCode::NOT_COORDINATOR));
+        merge(&mut refused, topics.collect());
+        return header.reply(&answer(refused));
+    };
+    let failed = offsets.topics.clone();
+    let commit = Commit { id, producer, version: header.version, asker, offsets };
+    let committing = shard.on(shard.owner(partition), move |shard| {
+        let shard = shard.clone();
+        Box::pin(async move { commit.carry_out(&shard, partition).await })
+    });
     Reply::Later(Box::pin(async move {
-        let version = header.version;
-        let group = offsets.group_id.clone();
-        let failed = offsets.topics.clone();
-        let committed = match admit(&shard, id, producer, &group, version).await {
-            Ok(()) => QUESTION.ask(&shard, asker, &group, TransactionalCommit { producer, offsets }).await,
-            Err(error) => Err(error),
-        };
-        let topics = match committed {
+        let topics = match committing.await {
             Ok(committed) => committed.topics,
             Err(error) => failed.into_iter().map(|topic| refused_topic(topic, error)).collect(),
         };
@@ -75,15 +96,43 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<TxnOff
     }))
 }
 
+struct Commit {
+    /// Of the transaction's producer.
+    id: String,
+    producer: ProducerEpoch,
+    version: i16,
+    asker: Asker,
+    offsets: OffsetCommitRequest,
+}
+
+impl Commit {
+    /// On the group's core, where the ends of transactions pass by as well.
+    async fn carry_out(
+        self,
+        shard: &Rc<Shard>,
+        partition: PartitionId,
+    ) -> Result<OffsetCommitResponse, ErrorCode> {
+        let Self { id, producer, version, asker, offsets } = self;
+        loop {
+            let ends = shard.verifying.watch(partition, producer.producer_id);
+            admit(shard, id.clone(), producer, partition, version).await?;
+            // What the coordinator said was of the transaction before: nobody would end what is committed now.
+            if !ends.has_ended() {
+                let group = offsets.group_id.clone();
+                return QUESTION.ask(shard, asker, &group, TransactionalCommit { producer, offsets }).await;
+            }
+        }
+    }
+}
+
 /// The partition that keeps the group is part of the transaction, or becomes it.
 async fn admit(
     shard: &Rc<Shard>,
     id: String,
     producer: ProducerEpoch,
-    group: &str,
+    partition: PartitionId,
     version: i16,
 ) -> Result<(), ErrorCode> {
-    let partition = shard.partition_of::<Groups>(group).ok_or(ErrorCode::NOT_COORDINATOR)?;
     let adds = version >= ADDS_FROM;
     let request = AddPartitions {
         id,
@@ -91,10 +140,9 @@ async fn admit(
         partitions: vec![(OFFSETS_TOPIC.to_owned(), partition.index)],
         client_version: if adds { ClientVersion::RaisesEpoch } else { ClientVersion::KeepsEpoch },
     };
-    let error = match adds {
-        true => shard.add_partitions(request).await,
-        false if !shard.config.verifies_transactions => ErrorCode::NONE,
-        false => shard.verify_partitions(request).await[0],
+    let error = match adds || shard.config.verifies_transactions {
+        true => shard.admit_partitions(request, !adds).await[0],
+        false => ErrorCode::NONE,
     };
     match error {
         ErrorCode::NONE => Ok(()),

@@ -4,19 +4,25 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::controller::{Command, Reply as Decided};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
 use super::{Caller, Reply, Request};
 use crate::shard::Shard;
+use crate::shard::access::refusal;
 
-pub(crate) fn handle(
-    shard: &Rc<Shard>,
-    _caller: &Caller,
-    request: Request<UnregisterBrokerRequest>,
-) -> Reply {
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<UnregisterBrokerRequest>) -> Reply {
     let (header, asked) = (request.header, request.body);
+    if !shard.rights(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+        let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+        return header.reply(&UnregisterBrokerResponse {
+            error_code: error.0,
+            error_message: refusal(error),
+            ..Default::default()
+        });
+    }
     let deciding = shard.decide(Command::UnregisterBroker(asked.broker_id));
     Reply::Later(Box::pin(async move {
         let (error, error_message) = match deciding.await {

@@ -5,15 +5,25 @@
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::controller::{Command, Reply as Decided, UpdateFeatures};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use super::{Caller, Reply, Request};
 use crate::shard::Shard;
+use crate::shard::access::refusal;
 
-pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<UpdateFeaturesRequest>) -> Reply {
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<UpdateFeaturesRequest>) -> Reply {
     let (header, request, shard) = (request.header, request.body, shard.clone());
+    if !shard.rights(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+        let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+        return header.reply(&UpdateFeaturesResponse {
+            error_code: error.0,
+            error_message: refusal(error),
+            ..UpdateFeaturesResponse::default()
+        });
+    }
     Reply::Later(Box::pin(async move {
         let decided = match shard.quorum().await {
             Ok(quorum) => {

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
 use cluster::machine::ProducerEpoch;
 use protocol::error_code::ErrorCode;
 use protocol::messages::write_txn_markers_response::{
@@ -21,12 +22,16 @@ use crate::shard::transactions::end_transaction;
 /// transaction.version from which each transaction has an epoch of its own.
 const RAISES_EPOCH: i8 = 2;
 
-pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<WriteTxnMarkersRequest>) -> Reply {
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<WriteTxnMarkersRequest>) -> Reply {
     let (header, asked) = (request.header, request.body);
     let topics = asked.markers.iter().flat_map(|marker| &marker.topics);
     if let Some(refused) = super::too_many(topics.map(|topic| topic.partition_indexes.len())) {
         return refused;
     }
+    let rights = shard.rights(caller, header.key);
+    // Who aborts a transaction that hangs, or a coordinator.
+    let may_write = rights.show(Operation::Alter, Resource::CLUSTER)
+        || rights.allow(Operation::ClusterAction, Resource::CLUSTER);
     let (mut works, mut places) = (Vec::new(), Vec::new());
     // By marker, then topic and partition: what is named twice is answered once.
     let mut errors: Vec<BTreeMap<String, BTreeMap<i32, ErrorCode>>> = Vec::new();
@@ -41,7 +46,10 @@ pub(crate) fn handle(shard: &Rc<Shard>, _caller: &Caller, request: Request<Write
         for topic in &asked.topics {
             let of_topic: &mut BTreeMap<_, _> = of_marker.entry(topic.name.clone()).or_default();
             for &index in &topic.partition_indexes {
-                let found = shard.partition_id(&topic.name, index);
+                let found = match may_write {
+                    true => shard.partition_id(&topic.name, index),
+                    false => Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
+                };
                 let is_new = of_topic.insert(index, found.err().unwrap_or(ErrorCode::NONE)).is_none();
                 if let (Ok(id), true) = (found, is_new) {
                     works.push((id, marker));

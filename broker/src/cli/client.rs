@@ -5,6 +5,7 @@
 )]
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
@@ -14,15 +15,24 @@ use protocol::messages::Message;
 pub(crate) use configs::{Alteration, Operation, Resource, ResourceKind, Setting};
 pub(crate) use connection::{Connection, Pending};
 pub(crate) use error::ClientError;
-pub(crate) use topics::{EARLIEST, Isolation, LATEST, Missing, Topic};
+use security::Security;
+pub(crate) use topics::{EARLIEST, Isolation, LATEST, Missing, Partition, Topic};
 
+pub(crate) mod acls;
+mod bearer;
+pub(crate) mod cluster;
 mod configs;
 mod connection;
 mod error;
 pub(crate) mod groups;
 mod log_dirs;
+mod login;
+pub(crate) mod quotas;
+pub(crate) mod reassignments;
+mod security;
 mod topics;
 pub(crate) mod transactions;
+mod users;
 
 /// Where the brokers are, and how long they may take.
 #[derive(clap::Args, Clone, Debug)]
@@ -40,11 +50,15 @@ pub(crate) struct Brokers {
     /// How long to try before giving up
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     timeout: u64,
+    /// Properties of a Kafka client: security.protocol, ssl.*, sasl.*
+    #[arg(long, value_name = "FILE", env = "MILLSTREAM_COMMAND_CONFIG")]
+    command_config: Option<PathBuf>,
 }
 
 pub(crate) struct Client {
     bootstrap: Vec<String>,
     timeout: Duration,
+    security: Security,
     /// Addresses by node id, as the last metadata said.
     brokers: BTreeMap<i32, String>,
     /// By address: the bootstrap broker's connection goes on being used under its node id.
@@ -76,8 +90,9 @@ impl Client {
     pub(crate) fn connect(brokers: &Brokers) -> Result<Self, ClientError> {
         let bootstrap = brokers.bootstrap.iter().map(|address| with_port(address)).collect();
         let timeout = Duration::from_secs(brokers.timeout);
+        let security = brokers.command_config.as_deref().map(Security::read).transpose()?.unwrap_or_default();
         let (brokers, connections) = (BTreeMap::new(), BTreeMap::new());
-        let mut client = Self { bootstrap, timeout, brokers, connections };
+        let mut client = Self { bootstrap, timeout, security, brokers, connections };
         client.reach(To::Any)?;
         Ok(client)
     }
@@ -150,7 +165,7 @@ impl Client {
             if self.connections.contains_key(&address) {
                 return Ok(address);
             }
-            match Connection::open(&address, self.timeout) {
+            match Connection::open(&address, self.timeout, &self.security) {
                 Ok(connection) => {
                     self.connections.insert(address.clone(), connection);
                     return Ok(address);

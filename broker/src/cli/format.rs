@@ -1,8 +1,9 @@
 //! `millstream format`: gives data directories their identity before the first start, where it must not be left to chance.
 #![allow(clippy::disallowed_methods, reason = "offline tools run without a reactor and write plain files")]
 
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use cluster::metadata::topics::directory;
@@ -12,6 +13,9 @@ use storage::format::{ASIDE, META_PROPERTIES};
 
 use super::failure::Failure;
 use super::output::Output;
+use crate::server::data_dirs::OWNER_ONLY;
+
+mod first_records;
 
 #[derive(clap::Args)]
 #[command(
@@ -19,7 +23,8 @@ use super::output::Output;
 
 Examples:
   millstream format /var/lib/millstream
-  millstream format /disk1/data /disk2/data --cluster-id MkU3OEVBNTcwNTJENDM2Qg --node-id 2"
+  millstream format /disk1/data /disk2/data --cluster-id MkU3OEVBNTcwNTJENDM2Qg --node-id 2
+  millstream format /var/lib/millstream --add-scram 'SCRAM-SHA-256=[name=alice,password=x]'"
 )]
 pub(crate) struct Arguments {
     /// All data directories of one broker
@@ -34,6 +39,9 @@ pub(crate) struct Arguments {
     /// The id of a directory that is lost for good: this one takes its place, and its partitions begin anew, empty
     #[arg(long, value_name = "ID", value_parser = directory_id)]
     directory_id: Option<Uuid>,
+    /// A user who can log in from the first start on; may be repeated
+    #[arg(short = 'S', long, value_name = "MECHANISM=[name=USER,password=PASSWORD]")]
+    add_scram: Vec<String>,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -54,6 +62,14 @@ fn format(arguments: &Arguments, output: &mut Output<'_>) -> Result<(), Failure>
         Some(id) => id,
         None => random_id()?,
     };
+    // Not by the parser of arguments, which would show what it cannot read.
+    let users = arguments.add_scram.iter().map(|text| first_records::user(text));
+    let users = users.collect::<Result<Vec<_>, _>>();
+    let users = users.map_err(|why| Failure::usage(format!("--add-scram: {why}")))?;
+    // Order: what has an identity is whole.
+    if let Some(first) = arguments.dirs.first().filter(|_| !users.is_empty()) {
+        first_records::write(first, &users)?;
+    }
     for dir in &arguments.dirs {
         let directory_id = match arguments.directory_id {
             Some(id) => id,
@@ -95,7 +111,7 @@ fn check_unformatted(dir: &Path) -> Result<(), Failure> {
 
 /// Durable when it returns, and never half there.
 fn write(dir: &Path, content: &[u8]) -> io::Result<()> {
-    fs::create_dir_all(dir)?;
+    DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(dir)?;
     let path = dir.join(META_PROPERTIES);
     let aside = dir.join(format!("{META_PROPERTIES}{ASIDE}"));
     let mut file = File::create(&aside)?;
@@ -140,6 +156,7 @@ mod tests {
             cluster_id: cluster_id.map(|id| id.parse().unwrap()),
             node_id: 7,
             directory_id: None,
+            add_scram: Vec::new(),
         }
     }
 

@@ -73,6 +73,11 @@ fn as_text((name, value): (OsString, OsString)) -> Option<(String, String)> {
     Some((name.into_string().ok()?, value.to_string_lossy().into_owned()))
 }
 
+#[allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
+fn read_file(path: &Path) -> Result<Vec<u8>, String> {
+    std::fs::read(path).map_err(|error| error.to_string())
+}
+
 /// Defaults, the file, the environment, the command line: what comes later counts more.
 #[allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
 pub(crate) fn configured(file: Option<&Path>, command_line: &CommandLine) -> Result<Config, String> {
@@ -91,6 +96,7 @@ pub(crate) fn configured(file: Option<&Path>, command_line: &CommandLine) -> Res
         command_line,
         cpus: reactor::machine::allowed_cpus().map_or(1, |allowed| allowed.cores()),
         host_name: host_name.trim(),
+        read: read_file,
     };
     Config::load(&sources).map_err(|error| error.to_string())
 }

@@ -138,21 +138,27 @@ pub(crate) const SINGLE_NODE: &[(&str, &str)] = &[
 pub(crate) const REPLICATION_FACTORS: [&str; 2] =
     ["default.replication.factor", "offsets.topic.replication.factor"];
 
-/// Names that Kafka leaves to its authorizer, and what the names of listeners' own settings begin with.
-pub(crate) const NOT_IN_THE_TABLE: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
-pub(crate) const LISTENER_PREFIX: &str = "listener.name.";
+/// Names that Kafka leaves to its authorizer. It shows that they are set, and not to what.
+pub(crate) const OF_THE_AUTHORIZER: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
 
 // Why a setting has no effect here.
-const EMBEDDED: &str = "the controller is part of this process and alone";
-const ONE_REPLICA: &str = "nothing is replicated yet";
+const EMBEDDED: &str =
+    "controllers go by it: the one in this process is alone, and other nodes have their own";
+const UNTHROTTLED: &str = "replication is not throttled yet";
+const PATIENT: &str = "each request to another node has a time of its own";
 const CORES: &str = "cores take the place of thread pools and their queues";
 const KERNEL: &str = "the kernel sizes the buffers of sockets";
 const WAITING: &str = "what waits is not gathered in a purgatory";
+const FORMATS: &str = "PEM and PKCS12 are told by what is in the file";
+const RUSTLS: &str = "TLS is not Java's here";
 const JMX: &str = "metrics are served over HTTP, and always all of them";
 const CATALOGUE: &str = "a catalogue of all logs is kept up to date instead";
 const DIRECT: &str = "reads are sized by the storage itself";
 const ASSIGNED_AT_ONCE: &str =
     "partitions are distributed where the group lives, in no time worth another thread";
+const KERBEROS: &str = "a server needs no ticket, only its key";
+const SCOPES: &str = "what a token allows is not looked at, only whose it is";
+const RENEWED: &str = "this node logs in at others with a password, which does not expire";
 const LAZY: &str = "a forgotten producer is recognised when it is met";
 
 #[allow(clippy::too_many_arguments, reason = "the columns of a table")]

@@ -1,9 +1,10 @@
 //! What DescribeConfigs answers about a broker: every setting, its value, and where that comes from.
 
+use cluster::live_settings::key_setting;
 use cluster::metadata::configs::DescribedSynonym;
 use cluster::metadata::{Described, Image, Overrides, ResourceKind, Source};
 
-use super::broker_settings::{self, BrokerSetting, Update};
+use super::broker_settings::{self, BrokerSetting, OF_THE_AUTHORIZER, Update};
 use super::values::Values;
 
 /// All of a broker's settings, by name.
@@ -15,31 +16,57 @@ pub(crate) fn broker(values: &Values, node_id: i32, image: &Image) -> Vec<Descri
     };
     let shown = broker_settings::all().filter(|row| !row.is_internal);
     let mut lines: Vec<Described> = shown.map(|row| layers.describe(row)).collect();
+    lines.extend(
+        OF_THE_AUTHORIZER.iter().filter(|name| values.given(name).is_some()).map(|name| unknown(name)),
+    );
+    let of_listeners = layers.broker.into_iter().flat_map(Overrides::iter);
+    let of_listeners = of_listeners.filter(|(name, _)| key_setting(name).is_some());
+    lines.extend(of_listeners.map(|(name, text)| set(name, text, Source::DynamicBroker)));
     lines.sort_by(|a, b| a.name.cmp(&b.name));
     lines
 }
 
+/// Kafka: a setting that nobody knows might be a secret.
+fn unknown(name: &str) -> Described {
+    let source = Source::Static;
+    Described {
+        name: name.to_owned(),
+        value: None,
+        source,
+        kind: None,
+        is_sensitive: true,
+        is_read_only: true,
+        synonyms: vec![DescribedSynonym { name: name.to_owned(), value: None, source }],
+        doc: "",
+    }
+}
+
 /// What was set for all brokers together, by name.
 pub(crate) fn all_brokers(image: &Image) -> Vec<Described> {
-    let set = image.configs.of(ResourceKind::Broker, "");
-    let line = |(name, text): (&str, &str)| {
-        let row = broker_settings::find(name);
-        let source = Source::DynamicDefault;
-        // Kafka: a setting that nobody knows might be a secret.
-        let is_sensitive = row.is_none_or(|row| row.setting.kind.is_sensitive());
-        let value = (!is_sensitive).then(|| text.to_owned());
-        Described {
-            name: name.to_owned(),
-            value: value.clone(),
-            source,
-            kind: row.map(|row| row.setting.kind),
-            is_sensitive,
-            is_read_only: row.is_some_and(|row| row.update == Update::ReadOnly),
-            synonyms: vec![DescribedSynonym { name: name.to_owned(), value, source }],
-            doc: row.map_or("", |row| row.setting.doc),
-        }
-    };
-    set.into_iter().flat_map(Overrides::iter).map(line).collect()
+    let all = image.configs.of(ResourceKind::Broker, "");
+    all.into_iter()
+        .flat_map(Overrides::iter)
+        .map(|(name, text)| set(name, text, Source::DynamicDefault))
+        .collect()
+}
+
+/// What was set while the broker runs.
+fn set(name: &str, text: &str, source: Source) -> Described {
+    let row = broker_settings::find(name);
+    let setting = row.map(|row| row.setting).or_else(|| key_setting(name));
+    // Kafka: a setting that nobody knows might be a secret.
+    let is_sensitive = setting.is_none_or(|setting| setting.kind.is_sensitive());
+    let value = (!is_sensitive).then(|| text.to_owned());
+    Described {
+        name: name.to_owned(),
+        value: value.clone(),
+        source,
+        kind: setting.map(|setting| setting.kind),
+        is_sensitive,
+        is_read_only: row.is_some_and(|row| row.update == Update::ReadOnly),
+        synonyms: vec![DescribedSynonym { name: name.to_owned(), value, source }],
+        doc: setting.map_or("", |setting| setting.doc),
+    }
 }
 
 struct Layers<'a> {

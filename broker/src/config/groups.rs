@@ -3,7 +3,7 @@
 use cluster::groups::{Bounds, GroupSettings, MigrationPolicy};
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
-use super::REPLICAS;
+use super::replicas;
 use super::values::{Problem, Values};
 
 /// The topic whose partitions keep groups and their offsets.
@@ -45,6 +45,7 @@ pub(super) fn settings(values: &Values) -> GroupSettings {
                 "group.consumer.max.session.timeout.ms",
             ),
         },
+        authorizer: None,
     }
 }
 
@@ -87,7 +88,7 @@ pub(super) fn offsets_topic(values: &Values) -> CreatableTopic {
     CreatableTopic {
         name: OFFSETS_TOPIC.to_owned(),
         num_partitions: values.int("offsets.topic.num.partitions"),
-        replication_factor: REPLICAS,
+        replication_factor: replicas(values, "offsets.topic.replication.factor"),
         configs: vec![
             config("cleanup.policy", "compact".to_owned()),
             config("compression.type", "producer".to_owned()),

@@ -3,7 +3,7 @@
 
 use cluster::setting::Standing;
 
-use super::broker_settings::{self, LISTENER_PREFIX, NOT_IN_THE_TABLE, REPLICATION_FACTORS};
+use super::broker_settings::{self, REPLICATION_FACTORS};
 use super::file::Entry;
 use super::values::{Problem, Values, Wrong, names, nearest};
 
@@ -26,7 +26,6 @@ struct Held {
 
 /// What must not be passed over, the value that asks for nothing, and why.
 const PROTECTED: &[(&str, &str, &str)] = &[
-    (AUTHORIZER, "", "rights are not checked yet, and everybody could do everything"),
     ("create.topic.policy.class.name", "", NO_POLICY),
     ("alter.config.policy.class.name", "", NO_POLICY),
     (
@@ -35,7 +34,6 @@ const PROTECTED: &[(&str, &str, &str)] = &[
         "object stores are not supported yet, and their records would be missing",
     ),
 ];
-const AUTHORIZER: &str = "authorizer.class.name";
 const NO_POLICY: &str = "plug-ins are not supported, and its rules would not be kept";
 
 /// Names that were removed from Kafka, and what took their place.
@@ -47,20 +45,11 @@ const REPLACED: &[(&str, &str)] = &[
 ];
 
 /// What the names of settings for connections with SSL or SASL begin with.
-const SECURE: &[&str] = &[
-    "ssl.",
-    "sasl.",
-    "security.providers",
-    "principal.builder.",
-    "delegation.token.",
-    "connections.max.reauth.",
-    LISTENER_PREFIX,
-];
+const SECURE: &[&str] =
+    &["sasl.", "security.providers", "principal.builder.", "delegation.token.", "connections.max.reauth."];
 
-const NOT_FILLED_IN: &str = "values from `config.providers` are not supported yet: write the value itself";
 const QUOTED: &str = "quotation marks belong to the value in this format: take them away";
 const NO_SECURE_LISTENER: &str = "no listener with SSL or SASL is opened";
-const NO_AUTHORIZER: &str = "no authorizer is at work";
 const NO_ZOOKEEPER: &str = "metadata is kept in Kafka's metadata log, not in ZooKeeper";
 
 impl Findings {
@@ -68,20 +57,12 @@ impl Findings {
     pub(super) fn of(path: &str, entries: Vec<Entry>, values: &mut Values) -> (Self, Vec<Problem>) {
         let mut findings = Self { path: path.to_owned(), ..Self::default() };
         let mut problems = Vec::new();
-        let is_for_all = entries.iter().any(is_for_all);
-        let has_providers = entries.iter().any(|entry| entry.name == "config.providers");
         if let Some(first) = entries.first().filter(|_| !entries.iter().any(|entry| is_known(&entry.name))) {
             let message = "nothing in this file is a setting of a broker: is it the right one?".to_owned();
             return (findings, vec![Problem { origin: first.name_at.clone(), message }]);
         }
         for entry in entries {
-            let refused = if !is_honoured(&entry.name) {
-                None
-            } else if has_providers && entry.text.contains("${") {
-                Some(NOT_FILLED_IN)
-            } else {
-                Some(QUOTED).filter(|_| is_quoted(&entry.text))
-            };
+            let refused = Some(QUOTED).filter(|_| is_honoured(&entry.name) && is_quoted(&entry.text));
             if let Some(message) = refused {
                 problems.push(Problem { origin: entry.value_at, message: message.to_owned() });
                 continue;
@@ -89,12 +70,6 @@ impl Findings {
             match values.give(&entry.name, &entry.text, entry.value_at.clone()) {
                 Ok(()) => findings.taken(&entry.name),
                 Err(Wrong::Value(message)) => problems.push(Problem { origin: entry.value_at, message }),
-                Err(Wrong::NotYet(_)) if entry.name == AUTHORIZER && is_for_all => {
-                    findings.has_no_effect(
-                        &entry.name,
-                        "`super.users` names everybody who comes without a login",
-                    );
-                }
                 Err(Wrong::NotYet(_)) => findings.not_yet(entry),
                 Err(Wrong::Name(_)) => findings.unknown(entry),
             }
@@ -142,8 +117,6 @@ impl Findings {
         }
         if name.starts_with("zookeeper.") {
             self.has_no_effect(name, NO_ZOOKEEPER);
-        } else if NOT_IN_THE_TABLE.contains(&name) {
-            self.has_no_effect(name, NO_AUTHORIZER);
         } else if SECURE.iter().any(|prefix| name.starts_with(prefix)) {
             self.has_no_effect(name, NO_SECURE_LISTENER);
         } else {
@@ -183,7 +156,6 @@ impl Findings {
 fn is_known(name: &str) -> bool {
     names().any(|known| known == name)
         || name.starts_with("zookeeper.")
-        || NOT_IN_THE_TABLE.contains(&name)
         || REPLACED.iter().any(|(old, _)| *old == name)
 }
 
@@ -193,11 +165,6 @@ fn is_quoted(text: &str) -> bool {
 
 fn is_honoured(name: &str) -> bool {
     broker_settings::find(name).is_some_and(|row| row.setting.standing == Standing::Honoured)
-}
-
-/// Whether whoever comes without a login, as all do here, may do everything.
-fn is_for_all(entry: &Entry) -> bool {
-    entry.name == "super.users" && entry.text.split(';').any(|user| user.trim() == "User:ANONYMOUS")
 }
 
 #[cfg(test)]

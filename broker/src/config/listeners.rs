@@ -43,7 +43,7 @@ pub(super) fn read(
     host_name: &str,
 ) -> Result<(Vec<Listener>, Vec<String>), Vec<Problem>> {
     let one = |name: &str, message: String| vec![values.problem(name, message)];
-    let map = protocols(values).map_err(|message| one("listener.security.protocol.map", message))?;
+    let map = protocols(values).map_err(|message| one(PROTOCOLS, message))?;
     let all = endpoints(values, "listeners").map_err(|message| one("listeners", message))?;
     check_ports(&all).map_err(|message| one("listeners", message))?;
     let controllers = values.list("controller.listener.names").unwrap_or_default();
@@ -57,11 +57,9 @@ pub(super) fn read(
         format!("listener {} is not opened: {why}", it.name)
     };
     let mut unopened: Vec<_> = for_controllers.iter().map(of_controllers).collect();
-    let secure = take_secure(&mut for_clients, &map);
-    unopened.extend(secure.iter().map(|it| {
-        format!("listener {} is not opened: {} is not supported yet", it.name, map[&it.name].name())
-    }));
-    let is_unopened = |told: &Endpoint| is_controllers(told) || secure.iter().any(|it| it.name == told.name);
+    let keyless = take_keyless(&mut for_clients, &map, values);
+    unopened.extend(keyless.iter().map(|it| format!("listener {} is not opened: {KEYLESS}", it.name)));
+    let is_unopened = |told: &Endpoint| is_controllers(told) || keyless.iter().any(|it| it.name == told.name);
     let mut opened: Vec<_> = for_clients.into_iter().map(|endpoint| (endpoint, None)).collect();
     opened.extend(of_cores(cores, opened.iter().map(|(endpoint, _)| endpoint).chain(&for_controllers))?);
     let told =
@@ -76,7 +74,7 @@ pub(super) fn read(
     let mut problems = Vec::new();
     for (endpoint, core) in opened {
         let told = told.iter().find(|told| told.name == endpoint.name);
-        match listener(endpoint, core, told, &map, host_name) {
+        match listener(values, endpoint, core, told, &map, host_name) {
             Ok(listener) => listeners.push(listener),
             Err((setting, message)) => problems.push(match (setting, core) {
                 (Some(setting), _) => values.problem(setting, message),
@@ -88,15 +86,27 @@ pub(super) fn read(
     if problems.is_empty() { Ok((listeners, unopened)) } else { Err(problems) }
 }
 
-/// Takes out the listeners with SSL or SASL, if others are left: these are served just as they were described.
-fn take_secure(endpoints: &mut Vec<Endpoint>, map: &BTreeMap<String, SecurityProtocol>) -> Vec<Endpoint> {
-    let is_secure = |it: &Endpoint| map.get(&it.name).is_some_and(|it| *it != SecurityProtocol::Plaintext);
-    if endpoints.iter().all(is_secure) {
+const KEYLESS: &str = "it has no key: set `ssl.keystore.location`";
+
+/// Takes out the listeners with TLS that have no key, if others are left: these are served just as they were described.
+fn take_keyless(
+    endpoints: &mut Vec<Endpoint>,
+    map: &BTreeMap<String, SecurityProtocol>,
+    values: &Values,
+) -> Vec<Endpoint> {
+    let is_keyless = |it: &Endpoint| {
+        map.get(&it.name).is_some_and(|it| it.is_encrypted()) && !has_key(&values.narrowed_to(&it.name))
+    };
+    if endpoints.iter().all(is_keyless) {
         return Vec::new();
     }
-    let (secure, plain) = std::mem::take(endpoints).into_iter().partition(is_secure);
-    *endpoints = plain;
-    secure
+    let (keyless, others) = std::mem::take(endpoints).into_iter().partition(is_keyless);
+    *endpoints = others;
+    keyless
+}
+
+fn has_key(own: &Values) -> bool {
+    ["ssl.keystore.location", "ssl.keystore.key"].iter().any(|name| own.given(name).is_some())
 }
 
 /// Each core's own listener, which must be like none of `others`.
@@ -125,6 +135,7 @@ fn of_cores<'a>(
 /// Puts together what is said of one listener. What is wrong is said with the setting to blame, if that is not the one
 /// that the listener stands in.
 fn listener(
+    values: &Values,
     endpoint: Endpoint,
     core: Option<usize>,
     told: Option<&Endpoint>,
@@ -135,8 +146,8 @@ fn listener(
     let Some(&protocol) = map.get(&name) else {
         return Err((None, format!("no security protocol is defined for listener {name}")));
     };
-    if protocol != SecurityProtocol::Plaintext {
-        return Err((None, format!("listener {name}: {} is not supported yet", protocol.name())));
+    if protocol.is_encrypted() && !has_key(&values.narrowed_to(&name)) {
+        return Err((None, format!("listener {name}: {KEYLESS}")));
     }
     let (advertised_host, advertised_port) = match told {
         Some(told) => (told.host.clone(), told.port),
@@ -210,12 +221,13 @@ fn check_ports(endpoints: &[Endpoint]) -> Result<(), String> {
     Ok(())
 }
 
+pub(super) const PROTOCOLS: &str = "listener.security.protocol.map";
+
 /// Protocols by listener name.
-fn protocols(values: &Values) -> Result<BTreeMap<String, SecurityProtocol>, String> {
-    const SETTING: &str = "listener.security.protocol.map";
+pub(super) fn protocols(values: &Values) -> Result<BTreeMap<String, SecurityProtocol>, String> {
     let mut map = BTreeMap::new();
     for pair in
-        values.text(SETTING).unwrap_or_default().split(',').map(str::trim).filter(|pair| !pair.is_empty())
+        values.text(PROTOCOLS).unwrap_or_default().split(',').map(str::trim).filter(|pair| !pair.is_empty())
     {
         let (name, protocol) =
             pair.rsplit_once(':').ok_or_else(|| format!("`{pair}` is not NAME:PROTOCOL"))?;
@@ -341,7 +353,7 @@ mod tests {
                 ("listeners", "PLAINTEXT://:9092,SSL://:9093"),
                 ("advertised.listeners", "PLAINTEXT://a:1,SSL://a:2"),
             ]),
-            "PLAINTEXT://:9092 told a:1, listener SSL is not opened: SSL is not supported yet"
+            "PLAINTEXT://:9092 told a:1, listener SSL is not opened: it has no key: set `ssl.keystore.location`"
         );
         assert_eq!(
             shown(&[
@@ -388,7 +400,7 @@ mod tests {
             &at("PLAINTEXT://:1,SSL://:1"),
             "--set listeners: listeners PLAINTEXT and SSL have the same port 1",
         );
-        check(&at("SSL://:1"), "--set listeners: listener SSL: SSL is not supported yet");
+        check(&at("SSL://:1"), "--set listeners: listener SSL: it has no key: set `ssl.keystore.location`");
         check(&at("MINE://:1"), "--set listeners: no security protocol is defined for listener MINE");
         check(&at("CONTROLLER://:1"), "--set listeners: no listener for clients");
         let wild = "--set listeners: clients cannot connect to 0.0.0.0: set `advertised.listeners` to \

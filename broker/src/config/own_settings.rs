@@ -1,4 +1,4 @@
-//! Settings that Kafka has no name for.
+//! Settings that Kafka's own tables do not have: most of them Kafka has no name for, and some it leaves to its plug-ins.
 
 use cluster::setting::Default::{Null, Text};
 use cluster::setting::Importance::{High, Low, Medium};
@@ -37,6 +37,16 @@ pub(crate) const OWN_SETTINGS: &[OwnSetting] = &[
         "How long a stop may take before what is left is given up."),
     node("http_listen", String, Null, Any, Medium, Honoured,
         "Address for metrics and health over HTTP, as host:port; none, if not given."),
+    node("super.users", String, Text(""), Any, High, Honoured,
+        "Who may do everything, whatever ACLs say, as `User:alice;User:bob`. Kafka's authorizer has this setting, too."),
+    node("allow.everyone.if.no.acl.found", Boolean, Text("false"), Any, High, Honoured,
+        "Whether everybody may do everything with a resource that no ACL is about. Kafka's authorizer has this setting, too."),
+    node("audit_log", String, Text("denied"), OneOf(&["off", "denied", "all"]), Medium, Honoured,
+        "What of the authorizer's decisions is logged."),
+    node("http_tls", Boolean, Text("false"), Any, Medium, Honoured,
+        "Whether HTTP is encrypted, with the keys of a listener named HTTP: `listener.name.http.ssl.keystore.location`, or the general `ssl.keystore.location`."),
+    node("http_login", Boolean, Text("false"), Any, Medium, Honoured,
+        "Whether only users with a password, who may describe the cluster, get the metrics; health is for everybody."),
     core("tail_cache_bytes", Long, Text("33554432"), AtLeast(1 << 20), High, Honoured,
         "Memory of a core for the newest records of its logs, from which readers at the end are served."),
     core("commit_log_bytes", Long, Text("33554432"), AtLeast(0), High, Honoured,

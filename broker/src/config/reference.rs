@@ -68,8 +68,8 @@ beforehand what would come of it. A file is taken for one of Kafka's if its name
 and nothing in it is quoted. This broker's own settings may stand there, too.
 
 - What has no meaning here, is not supported yet, or is no setting of a broker, is passed over and told at the start.
-- What protects something is not: with an authorizer, a policy or tiered storage the broker does not start until that is
-  taken back on the command line. Listeners with SSL or SASL stay closed; if there are no others, the start is refused.
+- What protects something is not: with a plug-in as authorizer, a policy or tiered storage the broker does not start until that is
+  taken back on the command line. Kafka's own authorizer is built in. Listeners with SSL or SASL stay closed; if there are no others, the start is refused.
 - A node that is one of several, or whose metadata is in ZooKeeper, cannot be taken over. Migrate to KRaft first.
 - Every topic gets one replica, whatever the file's replication factors say: this node is alone.
 "#;
@@ -181,6 +181,7 @@ fn accepts(setting: &Setting) -> String {
         Valid::Elements { may_be_empty: true } | Valid::RepeatedElements => "each once".to_owned(),
         Valid::Elements { may_be_empty: false } => "at least one, each once".to_owned(),
         Valid::ElementsOneOf { of, .. } => format!("any of {}", words(of)),
+        Valid::AddressLimits => "`address:limit` pairs".to_owned(),
         Valid::ThrottledReplicas => "`*` or `partition:broker` pairs".to_owned(),
         Valid::OffsetReset => "`latest`, `earliest` or `by_duration:PnDTnHnMn.nS`".to_owned(),
     }
@@ -218,6 +219,7 @@ fn example_of_the_introduction_is_a_configuration() {
         command_line: &command_line,
         cpus: 1,
         host_name: "h",
+        read: |_| Err("there are no files".to_owned()),
     };
     assert_eq!(super::Config::load(&sources).map(|config| config.cores.len()), Ok(2));
 }

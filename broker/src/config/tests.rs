@@ -3,6 +3,7 @@ use std::collections::BTreeSet;
 use super::broker_settings::{BrokerSetting, SINGLE_NODE, Update};
 use super::own_settings::OWN_SETTINGS;
 use super::*;
+use crate::transport::settings::SslSettings;
 use cluster::group_settings::{self, GROUP_SETTINGS};
 use cluster::live_settings;
 use cluster::metadata::MetadataRecord;
@@ -23,6 +24,7 @@ fn load_all(
         command_line,
         cpus: 2,
         host_name: "here",
+        read: |_| Err("there are no files".to_owned()),
     })
 }
 
@@ -202,10 +204,13 @@ fn mistakes_are_all_told_with_their_places() {
         "remote.storage.enable = true",
         "broker.toml:1:1: `remote.storage.enable` is a setting of topics, and only theirs",
     );
-    check("super.users = 'User:a'", "broker.toml:1:1: `super.users` is not supported yet");
     check(
-        "listener.name.in.sasl.jaas.config = 'x'",
-        "broker.toml:1:1: `listener.name.in.sasl.jaas.config` is not supported yet",
+        "super.users = 'alice'\n'authorizer.class.name' = 'org.apache.kafka.metadata.authorizer.StandardAuthorizer'",
+        "broker.toml:1:15: `alice` is not KIND:NAME, such as User:alice",
+    );
+    check(
+        "listener.name.in.log.dirs = 'x'",
+        "broker.toml:1:1: `log.dirs` is no setting of a single listener",
     );
     check("zzz = 1", "broker.toml:1:1: unknown setting `zzz`");
     check(
@@ -227,15 +232,16 @@ fn mistakes_are_all_told_with_their_places() {
 
 #[test]
 fn what_is_not_built_is_refused_unless_it_asks_for_nothing() {
-    let message = "broker.toml:1:1: `ssl.client.auth` is not supported yet: leave it out (default: `none`)";
-    assert_eq!(refused("ssl.client.auth = 'required'"), message);
-    load("ssl.client.auth = 'none'\nsasl.enabled.mechanisms = ['GSSAPI']\n");
+    let message =
+        "broker.toml:1:1: `ssl.engine.factory.class` is not supported yet: leave it out (default: unset)";
+    assert_eq!(refused("ssl.engine.factory.class = 'x'"), message);
+    load("ssl.engine.factory.class = ''\nsasl.enabled.mechanisms = ['GSSAPI']\n");
     // What a single node needs, people say too.
     for (name, text) in SINGLE_NODE {
         load(&format!("{name} = '{text}'"));
     }
     for file in [
-        "process.roles = 'broker'",
+        "process.roles = 'controller'",
         "controller.quorum.voters = '1@a:1,2@b:1'",
         "controller.quorum.bootstrap.servers = 'a:1,b:1'",
     ] {
@@ -390,22 +396,88 @@ fn groups_take_their_defaults_and_bounds_from_settings_that_there_are() {
     }
 }
 
+/// What the broker starts with, without the texts that it was read from.
+fn shown(text: &str) -> String {
+    let config = load(text);
+    let bare = Config { statics: Overrides::default(), values: Values::default(), ..config };
+    format!("{bare:?}")
+}
+
+/// What a listener goes by that has a value for this setting.
+fn tls(setting: &str) -> String {
+    let value = match setting {
+        "ssl.client.auth" => "required",
+        "ssl.endpoint.identification.algorithm" => "",
+        "ssl.principal.mapping.rules" => "RULE:^CN=(.*)$/$1/L",
+        _ => "other",
+    };
+    let given =
+        if setting.is_empty() { String::new() } else { format!("listener.name.a.{setting} = '{value}'") };
+    let own = load(&given).values.narrowed_to("A");
+    let settings = SslSettings::of(|name| own.value(name).map(|value| value.to_string()));
+    format!("{:?}", settings.unwrap())
+}
+
+/// A value that is not the default.
+fn another(name: &str, kind: SettingKind) -> &'static str {
+    match (name, kind) {
+        ("authorizer.class.name", _) => "'org.apache.kafka.metadata.authorizer.StandardAuthorizer'",
+        ("audit_log", _) => "'all'",
+        ("reactor", _) => "'portable'",
+        ("pinning", _) => "'on'",
+        ("durability", _) => "'written'",
+        ("cores", _) => "9",
+        ("group.coordinator.rebalance.protocols", _) => "'classic'",
+        ("group.consumer.migration.policy", _) => "'disabled'",
+        ("group.consumer.assignors", _) => "'range'",
+        ("group.consumer.assignment.interval.ms", _) => "15000",
+        ("group.consumer.min.assignment.interval.ms", _) => "1",
+        ("group.consumer.heartbeat.interval.ms", _) => "6000",
+        ("group.consumer.min.heartbeat.interval.ms", _) => "4000",
+        ("group.consumer.session.timeout.ms", _) => "50000",
+        ("group.consumer.min.session.timeout.ms", _) => "44000",
+        ("http_tls" | "http_login", _) => "true",
+        ("max.connections.per.ip.overrides", _) => "'127.0.0.1:1'",
+        ("http_listen", _) => "'127.0.0.1:1'",
+        ("replica.selector.class", _) => "'org.apache.kafka.common.replica.RackAwareReplicaSelector'",
+        (_, SettingKind::Boolean) => "false",
+        (_, SettingKind::Int | SettingKind::Long | SettingKind::Short) => "12345678",
+        (_, SettingKind::Double) => "0.25",
+        (_, SettingKind::String | SettingKind::List) => "'other'",
+        (_, kind) => panic!("{name}: {kind:?}"),
+    }
+}
+
 /// A setting that claims to be honoured must reach the code: giving it another value gives another configuration.
 #[test]
 fn honoured_settings_change_what_the_broker_starts_with() {
-    let shown = |text: &str| {
-        let config = load(text);
-        let bare = Config { statics: Overrides::default(), values: Values::default(), ..config };
-        format!("{bare:?}")
-    };
     let before = shown("");
+    let mut of_members = Vec::new();
     let own = OWN_SETTINGS.iter().filter(|own| !own.only_per_core).map(|own| &own.setting);
     let kafkas = broker_settings::all().filter(|row| row.topic_setting().is_none()).map(|row| &row.setting);
     for setting in own.chain(kafkas).filter(|setting| setting.standing == Standing::Honoured) {
         let name = setting.name;
         let other = match (name, setting.kind) {
-            // There is only one value so far.
-            ("process.roles", _) => continue,
+            ("process.roles", _) => {
+                assert_ne!(shown(MEMBER), before);
+                continue;
+            }
+            // Of a broker whose controllers are other nodes.
+            (
+                "controller.quorum.voters"
+                | "controller.quorum.bootstrap.servers"
+                | "controlled.shutdown.enable"
+                | "broker.heartbeat.interval.ms"
+                | "initial.broker.registration.timeout.ms"
+                | "inter.broker.listener.name"
+                | "security.inter.broker.protocol"
+                | "offsets.topic.replication.factor"
+                | "transaction.state.log.replication.factor",
+                _,
+            ) => {
+                of_members.push(name);
+                continue;
+            }
             ("listeners", _) => "'PLAINTEXT://:1'",
             ("advertised.listeners", _) => "'PLAINTEXT://h:1'",
             ("listener.security.protocol.map", _) => {
@@ -419,27 +491,72 @@ fn honoured_settings_change_what_the_broker_starts_with() {
                 assert_ne!(shown(&format!("core_nodes = true\n{with_listener}")), shown(with_listener));
                 continue;
             }
-            ("reactor", _) => "'portable'",
-            ("pinning", _) => "'on'",
-            ("durability", _) => "'written'",
-            ("cores", _) => "9",
-            ("group.coordinator.rebalance.protocols", _) => "'classic'",
-            ("group.consumer.migration.policy", _) => "'disabled'",
-            ("group.consumer.assignors", _) => "'range'",
-            ("group.consumer.assignment.interval.ms", _) => "15000",
-            ("group.consumer.min.assignment.interval.ms", _) => "1",
-            ("group.consumer.heartbeat.interval.ms", _) => "6000",
-            ("group.consumer.min.heartbeat.interval.ms", _) => "4000",
-            ("group.consumer.session.timeout.ms", _) => "50000",
-            ("group.consumer.min.session.timeout.ms", _) => "44000",
-            ("http_listen", _) => "'127.0.0.1:1'",
-            (_, SettingKind::Boolean) => "false",
-            (_, SettingKind::Int | SettingKind::Long | SettingKind::Short) => "12345678",
-            (_, SettingKind::Double) => "0.25",
-            (_, SettingKind::String | SettingKind::List) => "'other'",
-            (_, kind) => panic!("{name}: {kind:?}"),
+            ("super.users" | "allow.everyone.if.no.acl.found", kind) => {
+                let other = if kind == SettingKind::Boolean { "true" } else { "'User:a'" };
+                let class =
+                    "authorizer.class.name = 'org.apache.kafka.metadata.authorizer.StandardAuthorizer'";
+                assert_ne!(shown(&format!("{class}\n{name} = {other}")), shown(class));
+                continue;
+            }
+            (name, _) if name.starts_with("ssl.") => {
+                assert_ne!(tls(name), tls(""), "{name}");
+                continue;
+            }
+            // Of a listener that asks who comes.
+            ("connections.max.reauth.ms", _) => {
+                let asking = "listeners = 'SASL_PLAINTEXT://:1'\nsasl.enabled.mechanisms = 'SCRAM-SHA-256'";
+                assert_ne!(shown(&format!("{asking}\n{name} = 7")), shown(asking));
+                continue;
+            }
+            // See the tests of their own.
+            ("config.providers", _) => continue,
+            (name, _) if name.starts_with("sasl.") || name.starts_with("delegation.token.") => continue,
+            (_, kind) => another(name, kind),
         };
         assert_ne!(shown(&format!("{name} = {other}")), before, "{name}");
+    }
+    assert_eq!(of_members.len(), 9, "{of_members:?}: see the next test");
+}
+
+#[test]
+fn what_members_of_a_cluster_are_told_changes_what_they_start_with() {
+    let text = MEMBER.replace("'c:9093'", "'other:9093'");
+    assert_ne!(shown(&text), shown(MEMBER));
+    let voters = "process.roles = 'broker'\nnode.id = 2\ncontroller.quorum.voters = '1@other:9093'";
+    assert_eq!(shown(voters), shown(&text), "either names them");
+    for line in [
+        "controlled.shutdown.enable = false",
+        "broker.heartbeat.interval.ms = 77",
+        "initial.broker.registration.timeout.ms = 77",
+        "offsets.topic.replication.factor = 2",
+        "transaction.state.log.replication.factor = 2",
+        "listeners = 'A://:1'\nlistener.security.protocol.map = 'A:PLAINTEXT'\ninter.broker.listener.name = 'A'",
+    ] {
+        assert_ne!(shown(&format!("{MEMBER}\n{line}")), shown(MEMBER), "{line}");
+    }
+}
+
+const MEMBER: &str = "process.roles = 'broker'\nnode.id = 2\ncontroller.quorum.bootstrap.servers = 'c:9093'";
+
+#[test]
+fn a_member_of_a_cluster_needs_to_know_who_it_is_and_whom_to_ask() {
+    let config = load(MEMBER);
+    let membership = config.membership.unwrap();
+    assert_eq!(membership.controllers[0].to_string(), "c:9093");
+    assert_eq!(membership.inter_broker_listener, "PLAINTEXT");
+    assert_eq!(config.offsets_topic.replication_factor, 3, "Kafka's default, there being others");
+    for (file, message) in [
+        ("process.roles = 'broker'\nnode.id = 2", "needs the addresses of its controllers"),
+        (
+            "process.roles = 'broker'\ncontroller.quorum.bootstrap.servers = 'c:1'",
+            "needs a `node.id` of its own",
+        ),
+        ("process.roles = 'controller'", "a controller alone is not supported yet"),
+        (&MEMBER.replace("c:9093", "c"), "`c` is not the address of a controller: host:port"),
+        (&format!("{MEMBER}\ninter.broker.listener.name = 'B'"), "the listener B, which is not there"),
+    ] {
+        let refused = refused(file);
+        assert!(refused.contains(message) && refused.lines().count() == 1, "{refused}");
     }
 }
 
@@ -465,4 +582,20 @@ fn times_of_consumer_groups_keep_to_their_bounds() {
         let refused = refused(file);
         assert!(refused.contains(message) && refused.lines().count() == 1, "{refused}");
     }
+}
+
+#[test]
+fn listeners_and_addresses_may_have_limits_of_their_own() {
+    let config = load(
+        "listeners = 'IN://:1,OUT://:2'\nlistener.security.protocol.map = 'IN:PLAINTEXT,OUT:PLAINTEXT'\n\
+         inter.broker.listener.name = 'IN'\n'max.connections' = 50\n'max.connections.per.ip' = 5\n\
+         max.connections.per.ip.overrides = '10.0.0.1:7, ::1:9'\nlistener.name.out.max.connections = 20\n\
+         listener.name.out.max.connection.creation.rate = 3\n",
+    );
+    let limits = config.connection_limits;
+    let of = |name: &str| (limits.by_listener[name].connections, limits.by_listener[name].a_second);
+    assert_eq!((of("IN"), of("OUT")), ((50, i32::MAX), (20, 3)));
+    let addresses = ["10.0.0.1", "::ffff:10.0.0.1", "::1", "10.0.0.2"];
+    assert_eq!(addresses.map(|it| limits.of_address(it.parse().unwrap())), [7, 7, 9, 5]);
+    assert!(refused("max.connections.per.ip.overrides = 'host:7'").contains("address:limit"));
 }

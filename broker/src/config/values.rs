@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use cluster::live_settings;
+use cluster::live_settings::{self, LISTENER_PREFIX};
 use cluster::metadata::Overrides;
 use cluster::setting::{Setting, Standing, Value};
 use cluster::topic_settings;
 
-use super::broker_settings::{self, LISTENER_PREFIX, NOT_IN_THE_TABLE};
+use super::broker_settings;
 use super::own_settings::{self, OWN_SETTINGS};
 use super::units::Unit;
 
@@ -86,16 +86,32 @@ pub(crate) struct Given {
 
 /// Everything that was given, by name.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Values(BTreeMap<&'static str, Given>);
+pub(crate) struct Values {
+    given: BTreeMap<&'static str, Given>,
+    /// What was given for one listener, by its name in small letters, and there for one SASL mechanism.
+    narrower: BTreeMap<String, Self>,
+}
+
+/// As the names of settings have them.
+const MECHANISMS: &[&str] = &["gssapi", "plain", "scram-sha-256", "scram-sha-512", "oauthbearer"];
+
+/// What else than `ssl.` and `sasl.` a listener may have for itself.
+const OF_LISTENERS: &[&str] = &[
+    "connections.max.reauth.ms",
+    "max.connections",
+    "max.connection.creation.rate",
+    "principal.builder.class",
+    "num.network.threads",
+];
 
 impl Values {
     pub(crate) fn given(&self, name: &str) -> Option<&Given> {
-        self.0.get(name)
+        self.given.get(name)
     }
 
     /// All that was given, by name.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&'static str, &Given)> {
-        self.0.iter().map(|(name, given)| (*name, given))
+        self.given.iter().map(|(name, given)| (*name, given))
     }
 
     /// What was given for Kafka's settings, as the static layer that topics inherit from.
@@ -106,15 +122,45 @@ impl Values {
 
     /// Takes in one value. `name` may be in the table `kafka` or `node`, which only group.
     pub(super) fn give(&mut self, name: &str, text: &str, origin: Origin) -> Result<(), Wrong> {
+        if let Some(own) = name.strip_prefix("kafka.").unwrap_or(name).strip_prefix(LISTENER_PREFIX) {
+            return self.give_listener(own, text, origin);
+        }
         let (name, given) = read(setting(name).map_err(Wrong::Name)?, text, origin)?;
         let group = SYNONYMS.iter().find(|group| group.contains(&name)).copied().unwrap_or_default();
         for stronger in group.iter().take_while(|other| **other != name) {
             if self.given(stronger).is_some_and(|earlier| earlier.origin.layer() < given.origin.layer()) {
-                self.0.remove(stronger);
+                self.given.remove(stronger);
             }
         }
-        self.0.insert(name, given);
+        self.given.insert(name, given);
         Ok(())
+    }
+
+    /// `name` begins with that of the listener.
+    fn give_listener(&mut self, name: &str, text: &str, origin: Origin) -> Result<(), Wrong> {
+        let (listener, setting) = name.split_once('.').unwrap_or((name, ""));
+        let values = self.narrower.entry(listener.to_lowercase()).or_default();
+        let (values, setting) = match setting.split_once('.') {
+            Some((mechanism, setting)) if MECHANISMS.contains(&&*mechanism.to_lowercase()) => {
+                (values.narrower.entry(mechanism.to_lowercase()).or_default(), setting)
+            }
+            _ => (values, setting),
+        };
+        let is_a_listeners = ["ssl.", "sasl."].iter().any(|prefix| setting.starts_with(prefix));
+        if !is_a_listeners && !OF_LISTENERS.contains(&setting) {
+            return Err(Wrong::Name(format!("`{setting}` is no setting of a single listener")));
+        }
+        values.give(setting, text, origin)
+    }
+
+    /// What holds for a listener; and of that, for a SASL mechanism.
+    pub(crate) fn narrowed_to(&self, name: &str) -> Self {
+        let Some(narrower) = self.narrower.get(&name.to_lowercase()) else {
+            return Self { given: self.given.clone(), narrower: BTreeMap::new() };
+        };
+        let mut given = self.given.clone();
+        given.extend(narrower.given.clone());
+        Self { given, narrower: narrower.narrower.clone() }
     }
 
     /// As [`Self::give`], for tests that give what a broker would refuse.
@@ -122,15 +168,16 @@ impl Values {
     pub(super) fn give_unchecked(&mut self, name: &str, text: &str, origin: Origin) {
         let setting = setting(name).unwrap();
         let value = setting.parse(text).unwrap();
-        self.0.insert(setting.name, Given { text: text.to_owned(), value, origin });
+        self.given.insert(setting.name, Given { text: text.to_owned(), value, origin });
     }
 
     /// Takes in what holds unless somebody says otherwise.
     pub(super) fn give_unless_given(&mut self, name: &str, text: &str) {
         let setting = setting(name).expect("in the table");
-        if !self.0.contains_key(setting.name) {
+        if !self.given.contains_key(setting.name) {
             let value = setting.parse(text).expect("valid in the table");
-            self.0.insert(setting.name, Given { text: text.to_owned(), value, origin: Origin::SingleNode });
+            self.given
+                .insert(setting.name, Given { text: text.to_owned(), value, origin: Origin::SingleNode });
         }
     }
 
@@ -138,11 +185,16 @@ impl Values {
     pub(super) fn with_live<'a>(&self, set: impl IntoIterator<Item = &'a Overrides>) -> Self {
         let mut values = self.clone();
         for (name, text) in set.into_iter().flat_map(Overrides::iter) {
+            if let Some(own) = name.strip_prefix(LISTENER_PREFIX) {
+                // Checked when it was set.
+                let _ = values.give_listener(own, text, Origin::Running);
+                continue;
+            }
             let Some(setting) = live_settings::own(name) else { continue };
             // Checked when it was set.
             if let Ok(value) = setting.parse(text) {
                 let given = Given { text: text.to_owned(), value, origin: Origin::Running };
-                values.0.insert(setting.name, given);
+                values.given.insert(setting.name, given);
             }
         }
         values
@@ -156,7 +208,7 @@ impl Values {
             return Err(Wrong::Name(message));
         };
         let given = read(&own.setting, text, origin)?;
-        self.0.insert(given.0, given.1);
+        self.given.insert(given.0, given.1);
         Ok(())
     }
 
@@ -236,7 +288,7 @@ fn setting(name: &str) -> Result<&'static Setting, String> {
 }
 
 fn unknown(name: &str) -> String {
-    if NOT_IN_THE_TABLE.contains(&name) || name.starts_with(LISTENER_PREFIX) {
+    if name.starts_with(LISTENER_PREFIX) {
         return format!("`{name}` is not supported yet");
     }
     if let Some(topic) = topic_settings::find(name) {

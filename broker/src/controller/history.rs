@@ -102,7 +102,11 @@ impl<F: FnMut(MetadataRecord, i64) -> Result<(), ControllerError>> History<F> {
     }
 
     /// `at`: the offset of all its records, if not their own.
-    async fn batch(&mut self, batch: &BatchView<'_>, at: Option<i64>) -> Result<(), ControllerError> {
+    pub(super) async fn batch(
+        &mut self,
+        batch: &BatchView<'_>,
+        at: Option<i64>,
+    ) -> Result<(), ControllerError> {
         let damaged = |why: String| ReadError::Batch { offset: batch.base_offset(), why };
         let mut decompressor = std::mem::take(&mut self.decompressor);
         let records = batch.records(&mut decompressor, BATCH_BYTES_MAX);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster::controller::{RegisterBroker, Settings, UnfenceBroker};
 use cluster::metadata::control::{Quorum, Voter, head_of_log, leader_change};
-use cluster::metadata::features::FEATURES;
+use cluster::metadata::features::{FEATURES, KRAFT_VERSION};
 use cluster::metadata::{Endpoint, Image};
 use protocol::ids::Uuid;
 use protocol::messages::BrokerRegistrationRequest;
@@ -95,6 +95,23 @@ impl Node {
             ..BrokerRegistrationRequest::default()
         };
         RegisterBroker { request, epoch, session_is_valid: false }
+    }
+
+    /// As a member of a cluster that others decide for. `previous_epoch`: of the registration whose run ended in order, or -1.
+    pub(crate) fn introduction(
+        &self,
+        incarnation_id: Uuid,
+        previous_epoch: i64,
+    ) -> BrokerRegistrationRequest {
+        let RegisterBroker { mut request, .. } = self.registration(incarnation_id, -1);
+        request.features.push(Feature {
+            name: KRAFT_VERSION.name.to_owned(),
+            min_supported_version: KRAFT_VERSION.min,
+            max_supported_version: KRAFT_VERSION.max,
+        });
+        request.log_dirs.sort_unstable();
+        request.previous_broker_epoch = previous_epoch;
+        request
     }
 
     /// Leader epochs stay, since nothing that anybody saw is lost by a stop; unless the last run had promised less.

@@ -26,6 +26,11 @@ pub(crate) struct Epochs {
 }
 
 impl Epochs {
+    /// Of a node that others decide for. What was noted before Apache Kafka ran is gone by then.
+    pub(crate) fn of_member(is_ours: bool) -> Self {
+        Self { current: 1, ours_since: i32::from(!is_ours) }
+    }
+
     /// Of a start on what lies here, for who only looks: what `quorum-state` holds, what the log adds up to, and its last epoch.
     pub(crate) fn of_next_start(
         file: Option<&[u8]>,
@@ -85,6 +90,11 @@ impl QuorumState {
         Self::from_fields(&fields, known)
     }
 
+    /// Of a node that others decide for.
+    pub(super) fn of_follower(epoch: i32) -> Self {
+        Self { epoch, ours_since: 0, leader_id: None, version: VERSION_MAX }
+    }
+
     fn of(KnownEpoch { epoch, is_ours, names_voters }: KnownEpoch) -> Self {
         let ours_since = if is_ours { 0 } else { epoch + 1 };
         Self { epoch, ours_since, leader_id: None, version: names_voters.into() }
@@ -112,7 +122,7 @@ impl QuorumState {
         Self { epoch: self.epoch + 1, ..self }
     }
 
-    /// As Kafka leaves it when this node has won the election. The log's folder is made if need be.
+    /// As Kafka leaves it when it is known who leads: `node_id`. The log's folder is made if need be.
     pub(super) async fn write(&self, disk: &dyn Disk, node_id: i32) -> Result<(), Error> {
         disk.create_dir(METADATA_LOG).await.map_err(|error| Error::io(METADATA_LOG, error))?;
         disk.sync_dir("").await.map_err(|error| Error::io("", error))?;

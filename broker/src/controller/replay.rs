@@ -14,7 +14,7 @@ use storage::Error;
 use storage::catalogue::{Entry, RecoveryPoint};
 use storage::disk::Disk;
 use storage::format::{METADATA_LOG, parse_segment_file_name};
-use storage::log::{Log, LogConfig, LogDir};
+use storage::log::{Durability, Log, LogConfig, LogDir};
 
 use super::history::History;
 use super::node::was_registered_by_us;
@@ -47,7 +47,7 @@ impl Replayed {
         let disk = home.disk.clone();
         let folder = Folder::look(&*disk).await?;
         let mut found = Contents::newest_snapshot(&*disk, &folder, node).await?;
-        let log = open(home, node, found.snapshot).await?;
+        let log = open(home, node, found.snapshot, Durability::Synced).await?;
         found.read_log(&log).await?;
         let image = found.machine.image();
         let is_begun = !found.records.is_empty() && !image.is_in_transaction();
@@ -87,18 +87,23 @@ fn fresh() -> Vec<MetadataRecord> {
     bootstrap::records(FEATURES)
 }
 
-struct Contents {
-    snapshot: Option<SnapshotId>,
-    torn: Vec<SnapshotId>,
+/// What is read so far.
+pub(super) struct Contents {
+    pub(super) snapshot: Option<SnapshotId>,
+    pub(super) torn: Vec<SnapshotId>,
     new_bytes: u64,
-    machine: Metadata,
+    pub(super) machine: Metadata,
     records: Vec<(i64, MetadataRecord)>,
-    quorum: Quorum,
+    pub(super) quorum: Quorum,
 }
 
 impl Contents {
     /// Refuses a history with a hole: a log that begins where no snapshot reaches.
-    async fn newest_snapshot(disk: &dyn Disk, folder: &Folder, node: &Node) -> Result<Self, ControllerError> {
+    pub(super) async fn newest_snapshot(
+        disk: &dyn Disk,
+        folder: &Folder,
+        node: &Node,
+    ) -> Result<Self, ControllerError> {
         let begins_at = folder.log_begins_at.unwrap_or(0);
         let (mut damaged, mut torn) = (Vec::new(), Vec::new());
         let reaches = |id: &SnapshotId| id.offset > 0 && id.offset >= begins_at;
@@ -120,7 +125,7 @@ impl Contents {
         Err(ControllerError::Hole { begins_at, damaged })
     }
 
-    fn nothing(node: &Node) -> Self {
+    pub(super) fn nothing(node: &Node) -> Self {
         Self {
             snapshot: None,
             torn: Vec::new(),
@@ -165,10 +170,16 @@ impl Contents {
     }
 }
 
-async fn open(home: &Home, node: &Node, snapshot: Option<SnapshotId>) -> Result<Rc<Log>, ControllerError> {
+pub(super) async fn open(
+    home: &Home,
+    node: &Node,
+    snapshot: Option<SnapshotId>,
+    durability: Durability,
+) -> Result<Rc<Log>, ControllerError> {
     let config = LogConfig {
         segment_bytes: node.metadata_log.segment_bytes,
         segment_ms: node.metadata_log.segment_ms,
+        durability,
         ..LogConfig::default()
     };
     let open = |known: Option<Entry>| {
@@ -207,7 +218,7 @@ async fn follows(log: &Rc<Log>, SnapshotId { epoch, offset }: SnapshotId) -> Res
     Ok(offset <= log.end_offset() && last >= epoch)
 }
 
-async fn remove_segments(disk: &dyn Disk) -> Result<(), Error> {
+pub(super) async fn remove_segments(disk: &dyn Disk) -> Result<(), Error> {
     let failed = |error| Error::io(METADATA_LOG, error);
     let entries = match disk.list(METADATA_LOG).await {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),

@@ -17,7 +17,7 @@ pub(crate) struct SnapshotId {
 pub(crate) const FIRST: SnapshotId = SnapshotId { epoch: 0, offset: 0 };
 
 impl SnapshotId {
-    pub(super) fn path(self) -> String {
+    pub(crate) fn path(self) -> String {
         format!("{METADATA_LOG}/{:020}-{:010}{SUFFIX}", self.offset, self.epoch)
     }
 

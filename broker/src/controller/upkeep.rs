@@ -16,6 +16,7 @@ use reactor::host;
 use storage::Error;
 use storage::disk::{Class, Disk, File, Mode, Sync};
 use storage::format::METADATA_LOG;
+use storage::log::Log;
 
 use super::history::History;
 use super::snapshot::{Folder, SnapshotId, remove_unfinished};
@@ -27,6 +28,7 @@ use crate::partition::records::STEP_NS;
 /// What is new since the last snapshot, and when the next is due.
 pub(super) struct Upkeep {
     disk: Rc<dyn Disk>,
+    log: Rc<Log>,
     rules: MetadataLog,
     /// The newest whole one.
     last: Cell<Option<SnapshotId>>,
@@ -47,19 +49,36 @@ pub(super) struct Newest {
 }
 
 impl Upkeep {
-    pub(super) async fn begin(disk: Rc<dyn Disk>, rules: MetadataLog, newest: Newest) -> Result<Self, Error> {
+    pub(super) async fn begin(
+        disk: Rc<dyn Disk>,
+        log: Rc<Log>,
+        rules: MetadataLog,
+        newest: Newest,
+    ) -> Result<Self, Error> {
         for torn in newest.torn {
             let path = torn.path();
             disk.remove(&path).await.map_err(|error| Error::io(&path, error))?;
         }
         Ok(Self {
             disk,
+            log,
             rules,
             last: Cell::new(newest.id),
             new_bytes: Cell::new(newest.new_bytes),
             since_ns: Cell::new(host().now_ns()),
             looked_ns: Cell::new(None),
         })
+    }
+
+    pub(super) fn newest(&self) -> Option<SnapshotId> {
+        self.last.get()
+    }
+
+    /// One came from elsewhere, and the log goes on behind it.
+    pub(super) fn note_snapshot(&self, id: SnapshotId) {
+        self.last.set(Some(id));
+        self.new_bytes.set(0);
+        self.since_ns.set(host().now_ns());
     }
 
     pub(super) fn note_appended(&self, bytes: usize) {
@@ -83,33 +102,44 @@ impl Controller {
                 while let Some(controller) = this.upgrade()
                     && controller.log.fenced().is_none()
                 {
-                    if let Err(error) = controller.tend().await
-                        && controller.log.fenced().is_none()
-                    {
-                        tracing::warn!(%error, "no snapshot of the metadata; the log stays as long as it is");
-                        host().sleep(RETRY_AFTER).await;
-                    }
+                    // Order: what the records before it removed is out of the way. A start hears only of removals behind a snapshot.
+                    let settled = async || {
+                        let _turn = controller.turn().await;
+                        controller.log.durable_offset()
+                    };
+                    controller.upkeep.look(settled).await;
                     drop(controller);
                     host().sleep(LOOK_EVERY).await;
                 }
             }),
         );
     }
+}
 
-    async fn tend(self: &Rc<Self>) -> Result<(), ControllerError> {
-        let upkeep = &self.upkeep;
-        if upkeep.is_due() {
-            let new_bytes = upkeep.new_bytes.get();
-            let id = self.take_snapshot().await?;
-            upkeep.last.set(Some(id));
-            upkeep.new_bytes.set(upkeep.new_bytes.get() - new_bytes);
-            upkeep.since_ns.set(host().now_ns());
-            upkeep.looked_ns.set(None);
+impl Upkeep {
+    /// Does what is due. `settled`: up to where a snapshot may reach now.
+    pub(super) async fn look(&self, settled: impl AsyncFn() -> i64) {
+        if let Err(error) = self.tend(settled).await
+            && self.log.fenced().is_none()
+        {
+            tracing::warn!(%error, "no snapshot of the metadata; the log stays as long as it is");
+            host().sleep(RETRY_AFTER).await;
+        }
+    }
+
+    async fn tend(&self, settled: impl AsyncFn() -> i64) -> Result<(), ControllerError> {
+        if self.is_due() {
+            let new_bytes = self.new_bytes.get();
+            let id = self.take_snapshot(settled().await).await?;
+            self.last.set(Some(id));
+            self.new_bytes.set(self.new_bytes.get() - new_bytes);
+            self.since_ns.set(host().now_ns());
+            self.looked_ns.set(None);
         }
         let now_ns = host().now_ns();
-        let looked_ns = upkeep.looked_ns.get();
+        let looked_ns = self.looked_ns.get();
         if looked_ns.is_none_or(|looked_ns| now_ns - looked_ns >= REMOVE_EVERY.as_nanos() as u64) {
-            upkeep.looked_ns.set(Some(now_ns));
+            self.looked_ns.set(Some(now_ns));
             self.remove_old().await?;
         }
         if self.log.next_sweep_ms().is_some() {
@@ -118,14 +148,10 @@ impl Controller {
         Ok(())
     }
 
-    async fn take_snapshot(self: &Rc<Self>) -> Result<SnapshotId, ControllerError> {
-        let (disk, last) = (&*self.upkeep.disk, self.upkeep.last.get());
-        // Order: what the records before it removed is out of the way. A start hears only of removals behind a snapshot.
-        let offset = {
-            let _turn = self.turn().await;
-            self.log.durable_offset()
-        };
-        let id = SnapshotId { offset, epoch: self.log.epoch_at(offset - 1).unwrap_or(self.epoch()) };
+    async fn take_snapshot(&self, offset: i64) -> Result<SnapshotId, ControllerError> {
+        let (disk, last) = (&*self.disk, self.last.get());
+        let epoch = self.log.epoch_at(offset - 1).or_else(|| self.log.latest_epoch());
+        let id = SnapshotId { offset, epoch: epoch.unwrap_or(0) };
         let mut image = Image::new("");
         let (quorum, last_timestamp_ms) = {
             let mut history = History::new(|record: MetadataRecord, at| Ok(image.apply(&record, at)?));
@@ -150,20 +176,20 @@ impl Controller {
     /// The log's head, and snapshots, as long as there is too much or they are too old. One snapshot always stays, and the
     /// log from there on.
     async fn remove_old(&self) -> Result<(), ControllerError> {
-        let (upkeep, now_ms) = (&self.upkeep, host().wall_ms());
-        let folder = Folder::look(&*upkeep.disk).await?;
+        let now_ms = host().wall_ms();
+        let folder = Folder::look(&*self.disk).await?;
         let mut left = &folder.snapshots[..];
         while let [oldest, next, ..] = left {
             let bytes = self.log.size_bytes() + left.iter().map(|snapshot| snapshot.bytes).sum::<u64>();
-            let is_large = upkeep.rules.retention_bytes.is_some_and(|bytes_max| bytes > bytes_max);
+            let is_large = self.rules.retention_bytes.is_some_and(|bytes_max| bytes > bytes_max);
             let age_ms = now_ms.saturating_sub(oldest.modified_ms);
-            if !is_large && upkeep.rules.retention_ms.is_none_or(|retention_ms| age_ms <= retention_ms) {
+            if !is_large && self.rules.retention_ms.is_none_or(|retention_ms| age_ms <= retention_ms) {
                 break;
             }
             // Order: what follows on the next snapshot stays, so that there never is a hole.
             self.log.delete_before(next.id.offset, now_ms)?;
             let path = oldest.id.path();
-            upkeep.disk.remove(&path).await.map_err(|error| Error::io(&path, error))?;
+            self.disk.remove(&path).await.map_err(|error| Error::io(&path, error))?;
             left = &left[1..];
         }
         if left.len() < folder.snapshots.len() || self.log.segments().len() > 1 {

@@ -5,7 +5,6 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
-use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -13,9 +12,12 @@ use reactor::{Socket, host};
 
 use super::follow::Follow;
 use super::replies::{Next, Replies};
+use super::throttle;
 use crate::api;
+use crate::patience::within;
 use crate::shard::Shard;
 use crate::shard::connections::Connection;
+use crate::transport::tls::Session;
 
 /// Room for a read while the connection is quiet, and at most at once: what is reserved follows what
 /// came, never what a length announces.
@@ -40,6 +42,7 @@ pub(crate) struct Served {
 
 impl Served {
     pub(crate) fn new(shard: Rc<Shard>, connection: Rc<Connection>, number: u64) -> Self {
+        shard.expect_login(&connection.caller);
         Self { shard, connection, number, replies: Replies::default(), is_sending: Cell::new(false) }
     }
 
@@ -72,7 +75,10 @@ impl Served {
                 })
                 .await
             };
-            let told = |end: &End| tracing::debug!(peer = %connection.caller.peer, %end, "connection closed");
+            let told = |end: &End| match end {
+                End::Tls => tracing::info!(peer = %connection.caller.peer, %end, "connection closed"),
+                end => tracing::debug!(peer = %connection.caller.peer, %end, "connection closed"),
+            };
             let departure = departure.inspect_err(told).ok().flatten();
             if is_writing && departure.is_none() {
                 Box::pin(self.finish(writing)).await;
@@ -87,7 +93,7 @@ impl Served {
         let connection = &self.connection;
         loop {
             let active_ns = connection.active_ns.get();
-            if ends_within(LAST_ANSWER_MAX, writing.as_mut()).await {
+            if within(LAST_ANSWER_MAX, writing.as_mut()).await.is_some() {
                 return;
             }
             if !self.is_sending.get() && connection.active_ns.get() == active_ns {
@@ -105,14 +111,14 @@ impl Served {
         loop {
             while self.has_room().await
                 && !shard.is_closing()
-                && let Some(frame) = next_frame(&mut buffer, shard.config.socket_request_max_bytes)?
+                && let Some(frame) = next_frame(&mut buffer, shard.frame_bytes_max(&connection.caller))?
             {
                 let elsewhere = self.handle(frame, &mut follow)?;
                 if let Some(core) = elsewhere
                     && buffer.is_empty()
-                    && let Some(socket) = Box::pin(self.release()).await
+                    && let Some((socket, session)) = Box::pin(self.release()).await
                 {
-                    return Ok(Some(Departure { core, socket, follow: follow.moved() }));
+                    return Ok(Some(Departure { core, socket, session, follow: follow.moved() }));
                 }
             }
             if replies.has_ended() || shard.is_closing() {
@@ -142,16 +148,29 @@ impl Served {
 
     /// Waits until another request may be handled; false if none will be.
     async fn has_room(&self) -> bool {
+        if self.connection.caller.account.muted_for().is_some() {
+            Box::pin(self.until_unmuted()).await;
+        }
         if self.replies.is_full() {
             Box::pin(self.until_room()).await;
         }
         !self.replies.has_ended()
     }
 
+    /// Who has taken more than its quota waits.
+    async fn until_unmuted(&self) {
+        while let Some(left) = self.connection.caller.account.muted_for()
+            && !self.replies.has_ended()
+            && !self.shard.is_closing()
+        {
+            host().sleep(left.min(LOOK_EVERY)).await;
+        }
+    }
+
     /// Nothing is read meanwhile, so a client that leaves has to be looked for.
     async fn until_room(&self) {
         let mut room = pin!(self.replies.until_room());
-        while !ends_within(LOOK_EVERY, room.as_mut()).await {
+        while within(LOOK_EVERY, room.as_mut()).await.is_none() {
             if self.connection.conn.peer_is_done() {
                 self.connection.caller.left_waiting.client_is_gone();
             }
@@ -165,16 +184,19 @@ impl Served {
         let timing = shard.metrics.request_began(&frame, host().now_ns());
         let alone = replies.len() == 0;
         shard.mailbox.take_asked();
-        let reply = api::dispatch(shard, &connection.caller, frame);
+        let dispatch = if shard.quotas.are_set() { throttle::dispatch } else { api::dispatch };
+        let reply = dispatch(shard, &connection.caller, frame);
         let elsewhere = follow.after(shard.mailbox.take_asked(), alone);
         connection.under_way.set(replies.len() + 1);
         if replies.push(reply, request_bytes, timing) { Ok(elsewhere) } else { Err(End::Refused) }
     }
 
     /// The connection, once all its answers are out; None if it has to stay after all.
-    async fn release(&self) -> Option<Socket> {
+    async fn release(&self) -> Option<(Socket, Option<Session>)> {
         self.replies.all_out().await;
-        if self.replies.has_ended() { None } else { self.connection.conn.release().ok() }
+        // Who has to wait does it here.
+        let stays = self.replies.has_ended() || self.connection.caller.account.muted_for().is_some();
+        if stays { None } else { self.connection.release().ok() }
     }
 
     async fn write_answers(&self) {
@@ -214,6 +236,7 @@ impl Served {
 pub(crate) struct Departure {
     pub(crate) core: usize,
     pub(crate) socket: Socket,
+    pub(crate) session: Option<Session>,
     pub(crate) follow: Follow,
 }
 
@@ -222,19 +245,12 @@ pub(crate) struct Departure {
 enum End {
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("frame of {0} bytes; socket.request.max.bytes is {1}")]
+    #[error("frame of {0} bytes, {1} at most")]
     FrameSize(i32, usize),
+    #[error("the client speaks TLS, which this listener does not")]
+    Tls,
     #[error("refused")]
     Refused,
-}
-
-async fn ends_within(patience: Duration, mut waiting: Pin<&mut impl Future<Output = ()>>) -> bool {
-    let mut patience = host().sleep(patience);
-    poll_fn(|context| match waiting.as_mut().poll(context) {
-        Poll::Ready(()) => Poll::Ready(true),
-        Poll::Pending => patience.as_mut().poll(context).map(|()| false),
-    })
-    .await
 }
 
 /// Bytes of the frame under way that have not come yet.
@@ -244,6 +260,9 @@ fn missing(buffer: &[u8]) -> usize {
         None => 0,
     }
 }
+
+/// What TLS begins with, where a frame has its length.
+const TLS_HANDSHAKE: i32 = 0x1603;
 
 /// Cuts one whole frame, without its length, off the front.
 fn next_frame(buffer: &mut BytesMut, bytes_max: usize) -> Result<Option<Bytes>, End> {
@@ -257,6 +276,7 @@ fn next_frame(buffer: &mut BytesMut, bytes_max: usize) -> Result<Option<Bytes>, 
             buffer.advance(4);
             Ok(Some(buffer.split_to(bytes).freeze()))
         }
+        _ if length >> 16 == TLS_HANDSHAKE => Err(End::Tls),
         _ => Err(End::FrameSize(length, bytes_max)),
     }
 }
@@ -270,6 +290,7 @@ mod tests {
         let mut buffer = BytesMut::from(&[0, 0, 0, 2, 7, 8, 0, 0, 0, 1][..]);
         assert_eq!(next_frame(&mut buffer, 100).unwrap().unwrap(), &[7u8, 8][..]);
         assert!(next_frame(&mut buffer, 100).unwrap().is_none());
+        assert!(matches!(next_frame(&mut BytesMut::from(&b"\x16\x03\x01\x02\x00"[..]), 100), Err(End::Tls)));
         for bad in [0i32, -1, i32::MIN, 101] {
             assert!(next_frame(&mut BytesMut::from(&bad.to_be_bytes()[..]), 100).is_err(), "{bad}");
         }

@@ -8,14 +8,19 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use reactor::{Listener, Socket, host};
+use cluster::access::Principal;
+use reactor::{Conn, Listener, Socket, host};
 use storage::disk::Class;
 
 use super::connection::{Departure, Served};
 use super::follow::Follow;
 use crate::config;
-use crate::shard::connections::{Caller, Connection, Introduction};
+use crate::patience::within;
+use crate::shard::connections::{Caller, Connection, Identity, Introduction};
+use crate::shard::dealt::{Admission, Newcomer};
 use crate::shard::{Shard, here};
+use crate::transport::subject;
+use crate::transport::tls::{Session, Tls};
 
 /// How long the kernel may take to give back the port of a process that was killed: sockets that an
 /// io_uring watched are closed some milliseconds after their process is gone.
@@ -69,6 +74,7 @@ pub(crate) async fn accept_all(shard: Rc<Shard>, socket: Rc<dyn Listener>, index
     let listener = &shard.config.listeners[index];
     let name: Arc<str> = Arc::from(listener.name.as_str());
     let follow = if listener.core.is_some() { Follow::stays() } else { Follow::new() };
+    let is_encrypted = listener.protocol.is_encrypted();
     let mut has_failed = false;
     loop {
         let accepted = socket.accept().await;
@@ -80,9 +86,17 @@ pub(crate) async fn accept_all(shard: Rc<Shard>, socket: Rc<dyn Listener>, index
         match accepted {
             // Order: the next one is accepted when this one was dealt. Who may not come in yet waits here, or in the kernel.
             Ok(socket) => {
-                if let Some(core) = admit(&shard, socket.peer, listener.core).await {
-                    let introduction = Introduction::default();
-                    hand_to(&shard, core, Arrival { socket, listener: name.clone(), follow, introduction });
+                let newcomer =
+                    Newcomer { from: socket.peer.ip(), listener: name.clone(), came_to: listener.core };
+                if let Some((core, socket)) = admit(&shard, newcomer, socket).await {
+                    let client = Client {
+                        listener: name.clone(),
+                        follow,
+                        introduction: Introduction::default(),
+                        identity: Identity::anonymous(),
+                    };
+                    let encryption = if is_encrypted { Encryption::Begins(index) } else { Encryption::None };
+                    hand_to(&shard, core, Arrival { socket, encryption, client });
                 }
             }
             Err(error) => {
@@ -98,10 +112,28 @@ pub(crate) async fn accept_all(shard: Rc<Shard>, socket: Rc<dyn Listener>, index
 /// A connection that a core is to serve.
 struct Arrival {
     socket: Socket,
+    encryption: Encryption,
+    client: Client,
+}
+
+/// What goes along with a connection.
+struct Client {
     listener: Arc<str>,
     follow: Follow,
     introduction: Introduction,
+    identity: Identity,
 }
+
+enum Encryption {
+    None,
+    /// By the keys of a listener, named by its index.
+    Begins(usize),
+    /// As another core left it.
+    GoesOn(Session),
+}
+
+/// How long a newcomer may take until both sides have their keys. Thousands may come at once.
+const HANDSHAKE_MAX: Duration = Duration::from_secs(30);
 
 fn hand_to(shard: &Rc<Shard>, core: usize, arrival: Arrival) {
     if core == shard.core {
@@ -112,41 +144,85 @@ fn hand_to(shard: &Rc<Shard>, core: usize, arrival: Arrival) {
 }
 
 /// The core that serves a connection, as soon as core 0, which counts them, has room for one more; none if its address has
-/// too many. `came_to`: the core whose own listener it is.
-async fn admit(shard: &Rc<Shard>, peer: SocketAddr, came_to: Option<usize>) -> Option<usize> {
-    let dealing = shard.on(0, move |shard| {
-        let dealt = shard.dealt.borrow_mut().deal(peer.ip(), came_to, shard.connection_limits());
-        Box::pin(dealt)
-    });
-    let core = dealing.await;
-    if core.is_none() {
-        tracing::warn!(%peer, "connection refused: max.connections.per.ip");
-        shard.metrics.connections_refused.add(1);
+/// too many.
+async fn admit(shard: &Rc<Shard>, newcomer: Newcomer, socket: Socket) -> Option<(usize, Socket)> {
+    let peer = socket.peer;
+    match shard.on(0, move |shard| shard.deal(newcomer)).await {
+        Admission::Served(core) => return Some((core, socket)),
+        Admission::TooMany => tracing::warn!(%peer, "connection refused: max.connections.per.ip"),
+        Admission::TooEarly(wait_ms) => {
+            tracing::debug!(%peer, "connection refused: connection_creation_rate");
+            // Kafka: closed at once it would be back at once.
+            shard.connections.keep_out(socket, wait_ms);
+        }
     }
-    core
+    shard.metrics.connections_refused.add(1);
+    None
 }
 
 /// On the core that will serve it.
 fn start(shard: &Rc<Shard>, arrival: Arrival) {
-    let Arrival { socket, listener, follow, introduction } = arrival;
+    let Arrival { socket, encryption, client } = arrival;
     let peer = socket.peer;
     if shard.is_closing() {
-        return ended(shard.core, peer.ip());
+        return ended(shard.core, client.listener, peer.ip());
     }
     let conn = match host().adopt(socket) {
         Ok(conn) => conn,
         Err(error) => {
             tracing::warn!(%peer, %error, "connection cannot be served");
-            return ended(shard.core, peer.ip());
+            return ended(shard.core, client.listener, peer.ip());
         }
     };
+    match encryption {
+        Encryption::None => serve(shard, peer, conn, None, client),
+        Encryption::GoesOn(session) => {
+            let tls = Rc::new(Tls::resume(conn, session));
+            serve(shard, peer, tls.clone(), Some(tls), client);
+        }
+        Encryption::Begins(index) => {
+            host().spawn(Class::Append, Box::pin(encrypt(shard.clone(), peer, conn, index, client)));
+        }
+    }
+}
+
+/// Agrees on keys first.
+async fn encrypt(shard: Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, index: usize, mut client: Client) {
+    let key = shard.keys.borrow().get(&index).cloned().expect("a listener with TLS has a key");
+    let shaken = within(HANDSHAKE_MAX, Tls::accept(conn.clone(), key.server)).await;
+    let shaken = shaken.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into())).and_then(|tls| {
+        if let Some(certificate) = tls.certificate() {
+            let subject = subject(&certificate).map_err(io::Error::other)?;
+            client.identity.principal = Arc::new(Principal::user(key.settings.names.user(&subject)));
+        }
+        Ok(tls)
+    });
+    let listener = client.listener.clone();
+    match shaken {
+        Ok(tls) if !shard.is_closing() => serve(&shard, peer, tls.clone(), Some(tls), client),
+        shaken => {
+            if let Err(error) = shaken {
+                shard.metrics.handshakes_failed.add(1);
+                tracing::info!(%peer, %listener, %error, "no TLS with this client");
+            }
+            conn.close();
+            ended(shard.core, listener, peer.ip());
+        }
+    }
+}
+
+fn serve(shard: &Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, tls: Option<Rc<Tls>>, client: Client) {
+    let Client { listener, follow, introduction, identity } = client;
     let connection = Rc::new(Connection {
         conn,
+        tls,
         caller: Caller {
             peer,
             listener,
             left_waiting: Rc::default(),
             introduction: Rc::new(introduction.into()),
+            identity: Rc::new(identity.into()),
+            account: Rc::default(),
         },
         active_ns: Cell::new(host().now_ns()),
         under_way: Cell::new(0),
@@ -164,7 +240,7 @@ fn no_more(shard: &Rc<Shard>, connection: &Connection, number: u64, departure: O
     match departure {
         None => {
             shard.client_left(caller);
-            ended(shard.core, caller.peer.ip());
+            ended(shard.core, caller.listener.clone(), caller.peer.ip());
         }
         Some(departure) => leave(shard, departure, caller),
     }
@@ -172,23 +248,28 @@ fn no_more(shard: &Rc<Shard>, connection: &Connection, number: u64, departure: O
 
 /// Another core goes on with a connection of this one.
 fn leave(shard: &Rc<Shard>, departure: Departure, caller: &Caller) {
-    let Departure { core, socket, follow } = departure;
+    let Departure { core, socket, session, follow } = departure;
     shard.metrics.connections_moved.add(1);
     let from = shard.core;
     // Order: core 0 hears of the move before it hears of the connection's end, wherever that comes from.
     host().send(0, Box::new(move || here().dealt.borrow_mut().moved(from, core)));
-    let (listener, introduction) = (caller.listener.clone(), caller.introduction.take());
-    hand_to(shard, core, Arrival { socket, listener, follow, introduction });
+    let client = Client {
+        listener: caller.listener.clone(),
+        follow,
+        introduction: caller.introduction.take(),
+        identity: caller.identity.borrow().clone(),
+    };
+    let encryption = session.map_or(Encryption::None, Encryption::GoesOn);
+    hand_to(shard, core, Arrival { socket, encryption, client });
 }
 
-fn ended(core: usize, address: IpAddr) {
+fn ended(core: usize, listener: Arc<str>, address: IpAddr) {
     host().send(
         0,
         Box::new(move || {
             let shard = here();
-            let mut dealt = shard.dealt.borrow_mut();
-            dealt.ended(core, address);
-            dealt.admit(shard.connection_limits());
+            shard.dealt.borrow_mut().ended(core, &listener, address);
+            shard.admit_waiting();
         }),
     );
 }

@@ -81,7 +81,7 @@ impl Replies {
 
     /// False if the connection is to be closed: nothing after this request is handled.
     pub(crate) fn push(&self, reply: Reply, request_bytes: usize, timing: Timing) -> bool {
-        let closes = matches!(reply, Reply::Close(_));
+        let closes = matches!(reply, Reply::Close(_) | Reply::Last(_));
         let (entry, held_bytes) = match reply {
             Reply::Nothing => return true,
             Reply::Now(response) => {
@@ -90,7 +90,7 @@ impl Replies {
             }
             Reply::Later(waiting) => (Entry::Waiting(waiting), request_bytes),
             // Answers before this one still go out.
-            Reply::Close(reason) => (Entry::Waiting(Box::pin(async move { Reply::Close(reason) })), 0),
+            last @ (Reply::Close(_) | Reply::Last(_)) => (Entry::Waiting(Box::pin(async move { last })), 0),
         };
         self.held_bytes.set(self.held_bytes.get() + held_bytes);
         self.queue.borrow_mut().push_back(Queued { entry, held_bytes, timing });
@@ -144,6 +144,12 @@ impl Replies {
                         break;
                     }
                     Poll::Ready(Reply::Now(response)) => response,
+                    Poll::Ready(Reply::Last(response)) => {
+                        let close = Entry::Waiting(Box::pin(async { Reply::Close(Reason::LoginFailed) }));
+                        let closing = Queued { entry: close, held_bytes: 0, timing };
+                        self.queue.borrow_mut().push_front(closing);
+                        response
+                    }
                     Poll::Ready(Reply::Close(reason)) if batch.parts.is_empty() => {
                         return Poll::Ready(Next::Done(Some(reason)));
                     }

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::rc::Rc;
-use std::sync::mpsc;
 
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
@@ -16,7 +15,7 @@ use storage::disk::{Class, LocalFuture};
 use storage::log::{AppendError, Appended, Log, Offsets, Stamp};
 
 use super::{Partition, error_code};
-use crate::promise::{Promise, promise};
+use crate::promise::{Promise, aside, promise};
 
 /// What became of one partition's records.
 #[derive(Clone, Debug)]
@@ -63,10 +62,19 @@ impl From<Refusal> for Outcome {
     }
 }
 
+/// What a client produced for one partition.
+#[derive(Clone)]
+pub(crate) struct Produced {
+    pub(crate) records: Bytes,
+    /// Of the request.
+    pub(crate) version: i16,
+    /// All replicas in sync are to have it: acks=all.
+    pub(crate) by_all: bool,
+}
+
 /// An append whose turn has not come: its log is not open yet, or a batch takes long to look through.
 pub(super) struct Queued {
-    records: Bytes,
-    version: i16,
+    produced: Produced,
     appended: Promise<Result<LocalFuture<'static, Outcome>, Outcome>>,
 }
 
@@ -86,17 +94,17 @@ impl From<Outcome> for Stopped {
 impl Partition {
     /// Appends one produce request's records. What happens before this returns is the ordered part;
     /// the future resolves when the records are on stable storage, or refused.
-    pub(crate) fn append(self: &Rc<Self>, records: Bytes, version: i16) -> LocalFuture<'static, Outcome> {
+    pub(crate) fn append(self: &Rc<Self>, produced: Produced) -> LocalFuture<'static, Outcome> {
         let is_next = self.queued.borrow().is_empty();
         if let Some(log) = self.log().filter(|_| is_next) {
-            match self.append_to(&log, &records, version) {
-                Ok(appended) => return self.durable(&log, appended),
+            match self.append_to(&log, &produced) {
+                Ok(appended) => return self.durable(&log, appended, produced.by_all),
                 Err(Stopped::Refused(outcome)) => return Box::pin(std::future::ready(outcome)),
                 Err(Stopped::TakesLong) => {}
             }
         }
         let (appended, promised) = promise();
-        self.queued.borrow_mut().push_back(Queued { records, version, appended });
+        self.queued.borrow_mut().push_back(Queued { produced, appended });
         if is_next {
             host().spawn(Class::Append, Box::pin(self.clone().append_queued()));
         }
@@ -110,9 +118,9 @@ impl Partition {
 
     async fn append_queued(self: Rc<Self>) {
         loop {
-            let next = self.queued.borrow().front().map(|next| (next.records.clone(), next.version));
-            let Some((records, version)) = next else { return };
-            let appended = self.append_in_turn(records, version).await;
+            let next = self.queued.borrow().front().map(|next| next.produced.clone());
+            let Some(produced) = next else { return };
+            let appended = self.append_in_turn(produced).await;
             // Order: it leaves the queue once it is in the log, so that nobody who comes meanwhile gets ahead of it.
             let done = self.queued.borrow_mut().pop_front().expect("only this task takes out");
             done.appended.fulfil(appended);
@@ -121,27 +129,38 @@ impl Partition {
 
     async fn append_in_turn(
         self: &Rc<Self>,
-        records: Bytes,
-        version: i16,
+        produced: Produced,
     ) -> Result<LocalFuture<'static, Outcome>, Outcome> {
         let mut log = self.opened().await.map_err(|error| Outcome::refused(error_code(&error)))?;
-        let appended = match self.append_to(&log, &records, version) {
+        let by_all = produced.by_all;
+        let appended = match self.append_to(&log, &produced) {
             Ok(appended) => appended,
             Err(Stopped::Refused(outcome)) => return Err(outcome),
             Err(Stopped::TakesLong) => {
                 let rules = self.settings.borrow().rules;
-                let judged = judge_aside(records, version, rules).await;
+                let judged = judge_aside(produced.records, produced.version, rules).await;
                 let batch = judged.map_err(|refusal| Outcome::from(refusal).of(&log))?;
                 // It may have moved meanwhile.
                 log = self.opened().await.map_err(|error| Outcome::refused(error_code(&error)))?;
+                self.check_leads(by_all)?;
                 self.append_judged(&log, &batch)?
             }
         };
-        Ok(self.durable(&log, appended))
+        Ok(self.durable(&log, appended, by_all))
     }
 
-    fn append_to(self: &Rc<Self>, log: &Rc<Log>, records: &[u8], version: i16) -> Result<Appended, Stopped> {
-        let batch = only_batch(records, version).map_err(Outcome::from)?;
+    /// Whether this broker may take records, and there are enough others for those that all are to have.
+    fn check_leads(&self, by_all: bool) -> Result<(), Outcome> {
+        self.check_led().map_err(Outcome::refused)?;
+        if by_all && !self.has_enough_in_sync() {
+            return Err(Outcome::refused(ErrorCode::NOT_ENOUGH_REPLICAS));
+        }
+        Ok(())
+    }
+
+    fn append_to(self: &Rc<Self>, log: &Rc<Log>, produced: &Produced) -> Result<Appended, Stopped> {
+        self.check_leads(produced.by_all)?;
+        let batch = only_batch(&produced.records, produced.version).map_err(Outcome::from)?;
         let unpacked_bytes_max = batch.batch_len().saturating_mul(UNPACK_FACTOR).max(UNPACKED_BYTES_MIN);
         let rules = Rules { unpacked_bytes_max, ..self.settings.borrow().rules };
         let judged = accept(batch, &rules, host().wall_ms(), &mut self.home().decompressor.borrow_mut());
@@ -172,6 +191,9 @@ impl Partition {
 
     /// Appends a batch that this broker made itself. It is durable when the log says so.
     pub(crate) fn append_own(self: &Rc<Self>, log: &Rc<Log>, batch: &[u8]) -> Result<Appended, AppendError> {
+        // Order: in the turn of the append. Whoever decided it may not have heard yet that another broker leads, and in the log of a
+        // follower it would take the place of what that leader has there, under the same epoch.
+        self.check_led().map_err(|error| Error::Fenced(error.name().to_owned()))?;
         let stamp =
             Stamp { leader_epoch: self.leader_epoch.get(), log_append_time: None, offsets: Offsets::Assign };
         let appended = log.append(batch, stamp, host().wall_ms())?;
@@ -181,10 +203,16 @@ impl Partition {
         Ok(appended)
     }
 
-    /// Waits until the records are on stable storage.
-    fn durable(&self, log: &Rc<Log>, appended: Appended) -> LocalFuture<'static, Outcome> {
+    /// Waits until the records are on stable storage, here or, if so wanted, on all replicas in sync.
+    fn durable(
+        self: &Rc<Self>,
+        log: &Rc<Log>,
+        appended: Appended,
+        by_all: bool,
+    ) -> LocalFuture<'static, Outcome> {
         // Order: asked in the turn of the append, or the offsets could be another batch's by then.
         let durable = log.durable(appended.last_offset + 1);
+        let replicated = (by_all && !self.is_alone()).then(|| self.replicated(log, appended.last_offset + 1));
         let (home, dir, began_ns) = (self.home(), self.dir.clone(), host().now_ns());
         Box::pin(async move {
             let durable = durable.await;
@@ -195,6 +223,11 @@ impl Partition {
             {
                 tracing::error!(partition = %dir, %error, "records are refused for now");
             }
+            if let (Ok(()), Some(replicated)) = (&durable, replicated)
+                && let Err(error) = replicated.await
+            {
+                return Outcome::refused(error);
+            }
             outcome(durable, &appended)
         })
     }
@@ -203,14 +236,12 @@ impl Partition {
 /// Looks through a batch on a helper thread.
 async fn judge_aside(records: Bytes, version: i16, rules: Rules) -> Result<Vec<u8>, Refusal> {
     let now_ms = host().wall_ms();
-    let (said, judged) = mpsc::channel();
     let judge = move || {
         let batch = only_batch(&records, version);
         let accepted = batch.and_then(|batch| accept(batch, &rules, now_ms, &mut Decompressor::new()));
-        said.send(accepted.map(Cow::into_owned)).expect("its other end waits");
+        accepted.map(Cow::into_owned)
     };
-    host().offload(Box::new(judge)).await;
-    judged.try_recv().expect("the work has ended")
+    aside(judge).await
 }
 
 /// A batch is looked through at once if it unpacks to no more than this many times its size, or this many bytes.

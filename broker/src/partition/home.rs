@@ -1,10 +1,11 @@
 //! What the partitions of one core and data directory share.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use cluster::replication::Proposal;
 use protocol::ids::Uuid;
 use protocol::records::compression::Decompressor;
 use reactor::host;
@@ -32,6 +33,16 @@ const TRIAL: &str = ".millstream_trial";
 /// Has the controller begin a new leader epoch of a partition. Done well, it is durable, and the partition has it.
 pub(crate) type StartLeaderEpoch = fn(Rc<Partition>) -> LocalFuture<'static, Result<(), Error>>;
 
+/// What a partition has the cluster do. Partitions do not know whom to ask.
+#[derive(Clone, Copy)]
+pub(crate) struct Cluster {
+    pub(crate) start_leader_epoch: StartLeaderEpoch,
+    /// Asks the controller for another set of replicas in sync, and tells the partition what came of it.
+    pub(crate) propose_isr: fn(Rc<Partition>, Proposal),
+    /// The log is damaged, and others have the partition: it begins anew, from what they have.
+    pub(crate) repair: fn(Rc<Partition>),
+}
+
 /// Where a data directory is, and what for.
 #[derive(Clone, Debug)]
 pub(crate) struct Place {
@@ -54,6 +65,8 @@ pub(crate) struct Home {
     pub(crate) noted: RefCell<BTreeMap<String, Noted>>,
     /// Of this core's logs, as it last had them written to `log-start-offset-checkpoint`.
     pub(crate) moved_starts: RefCell<Vec<PartitionOffset>>,
+    /// Of logs that other brokers have, too, by folder, as they were last written down.
+    pub(crate) high_watermarks: RefCell<BTreeMap<String, i64>>,
     /// In which the metadata log is led in this run.
     pub(crate) epoch: Cell<i32>,
     /// Where the compacted part of a log ends, by folder. May name folders of other cores.
@@ -77,14 +90,13 @@ pub(crate) struct Home {
     /// None before the catalogues are read, and if none is wanted.
     pub(crate) commit_log: RefCell<Option<Rc<CommitLog>>>,
     /// What commit logs of earlier runs hold of this core's logs, until these have taken it.
-    pub(crate) left: RefCell<HashMap<(Uuid, i32), Vec<Frame>>>,
+    pub(crate) left: RefCell<BTreeMap<(Uuid, i32), Vec<Frame>>>,
     /// When it was last said that records are refused for want of something.
     told_of_shortage_ns: Cell<Option<u64>>,
     pub(crate) producer_expiry_ms: Cell<i64>,
     pub(crate) durability: Durability,
     pub(crate) metrics: Rc<Metrics>,
-    /// Partitions do not know whom to ask.
-    pub(crate) start_leader_epoch: StartLeaderEpoch,
+    pub(crate) cluster: Cluster,
     /// Unpacks what producers compressed, to look at it. Never kept across an await.
     pub(crate) decompressor: RefCell<Decompressor>,
 }
@@ -95,7 +107,7 @@ impl Home {
         config: &Config,
         places: &[Place],
         metrics: &Rc<Metrics>,
-        start_leader_epoch: StartLeaderEpoch,
+        cluster: Cluster,
     ) -> Vec<Rc<Self>> {
         let (host, disks) = (host(), host().disks());
         let cache = Rc::new(TailCache::new(config.tail_cache_bytes(host.core())));
@@ -107,6 +119,7 @@ impl Home {
             known: RefCell::default(),
             noted: RefCell::default(),
             moved_starts: RefCell::default(),
+            high_watermarks: RefCell::default(),
             epoch: Cell::new(0),
             cleaned: RefCell::default(),
             knows_all: Cell::new(false),
@@ -126,7 +139,7 @@ impl Home {
                 config::Durability::Written => Durability::Written,
             },
             metrics: metrics.clone(),
-            start_leader_epoch,
+            cluster,
             decompressor: RefCell::default(),
         };
         disks.iter().zip(places).map(|pair| Rc::new(home(pair))).collect()

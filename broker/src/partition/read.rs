@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use cluster::replication::Fetched;
 use protocol::error_code::ErrorCode;
 use protocol::fetch::AbortedTransaction;
 use reactor::host;
@@ -23,9 +24,30 @@ pub(crate) struct Ask {
     /// -1: no check for diverging histories.
     pub(crate) last_fetched_epoch: i32,
     /// By a broker that holds a replica, or says so.
-    pub(crate) as_follower: bool,
+    pub(crate) follower: Option<Fetched>,
     /// Only records of no open or aborted transaction.
     pub(crate) committed: bool,
+    /// Another broker whose copy is nearer to the reader; -1 for none.
+    pub(crate) near: i32,
+}
+
+/// Who reads, as far as it matters up to where.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reader {
+    Consumer {
+        committed: bool,
+    },
+    /// A broker with a replica: it gets what is on stable storage here, whoever else has it.
+    Follower,
+}
+
+impl Ask {
+    pub(crate) fn reader(&self) -> Reader {
+        match self.follower {
+            Some(_) => Reader::Follower,
+            None => Reader::Consumer { committed: self.committed },
+        }
+    }
 }
 
 /// What one partition answers.
@@ -35,7 +57,11 @@ pub(crate) struct Found {
     pub(crate) high_watermark: i64,
     pub(crate) last_stable_offset: i64,
     pub(crate) log_start_offset: i64,
+    /// Up to where followers can read.
+    pub(crate) end_offset: i64,
     pub(crate) diverging: Option<Diverging>,
+    /// A copy to read from instead of this one; -1 for none.
+    pub(crate) preferred: i32,
     /// Those that touch what was read, for who reads committed records only.
     pub(crate) aborted: Option<Vec<AbortedTransaction>>,
     pub(crate) parts: Vec<Bytes>,
@@ -58,7 +84,9 @@ impl Found {
             high_watermark: -1,
             last_stable_offset: -1,
             log_start_offset: -1,
+            end_offset: -1,
             diverging: None,
+            preferred: -1,
             aborted: None,
             parts: Vec::new(),
             bytes: 0,
@@ -66,32 +94,44 @@ impl Found {
         }
     }
 
-    fn nothing(log: &Log) -> Self {
-        let high_watermark = Partition::high_watermark(log);
+    fn nothing(partition: &Partition, log: &Log) -> Self {
+        let high_watermark = partition.high_watermark(log);
         Self {
             high_watermark,
             last_stable_offset: log.last_stable_offset(high_watermark),
             log_start_offset: log.start_offset(),
+            end_offset: log.durable_offset(),
             ..Self::refused(ErrorCode::NONE)
         }
     }
 
     /// Up to where the partition can be read by one who asks so.
     pub(crate) fn end_for(&self, ask: &Ask) -> i64 {
-        if ask.committed { self.last_stable_offset } else { self.high_watermark }
+        match ask.follower {
+            Some(_) => self.end_offset,
+            None if ask.committed => self.last_stable_offset,
+            None => self.high_watermark,
+        }
     }
 }
 
 impl Partition {
-    /// The high watermark: with one replica, what is on stable storage here.
-    pub(crate) fn high_watermark(log: &Log) -> i64 {
-        log.durable_offset()
+    /// Up to where a reader can read.
+    pub(crate) fn readable_end(&self, log: &Log, reader: Reader) -> i64 {
+        match reader {
+            Reader::Follower => log.durable_offset(),
+            Reader::Consumer { committed: false } => self.high_watermark(log),
+            Reader::Consumer { committed: true } => log.last_stable_offset(self.high_watermark(log)),
+        }
     }
 
-    /// Up to where a consumer can read.
-    pub(crate) fn readable_end(log: &Log, committed: bool) -> i64 {
-        let high_watermark = Self::high_watermark(log);
-        if committed { log.last_stable_offset(high_watermark) } else { high_watermark }
+    /// Resolves when the log has gone on for a reader, who has to look what that means.
+    async fn gone_on(self: &Rc<Self>, log: &Rc<Log>, reader: Reader) -> Result<(), Error> {
+        if reader == Reader::Follower || self.is_alone() {
+            return log.durable(log.durable_offset() + 1).await;
+        }
+        let next_offset = self.high_watermark(log) + 1;
+        self.replicated(log, next_offset).await.map_err(|error| Error::Fenced(error.name().to_owned()))
     }
 
     /// Fences callers that know another leader epoch. -1 skips the check.
@@ -105,15 +145,23 @@ impl Partition {
     }
 
     /// What [`Self::read`] would say to one who has read everything, which is most who ask. None: ask it.
-    pub(crate) fn nothing_new(&self, ask: &Ask) -> Option<Found> {
+    pub(crate) fn nothing_new(self: &Rc<Self>, ask: &Ask) -> Option<Found> {
         let log = self.log()?;
-        if ask.as_follower
-            || ask.last_fetched_epoch >= 0
-            || self.check_leader_epoch(ask.leader_epoch).is_err()
-        {
+        if ask.near >= 0 || self.check_leader_epoch(ask.leader_epoch).is_err() {
             return None;
         }
-        let found = Found::nothing(&log);
+        if let Some(fetched) = ask.follower {
+            let has_all = ask.offset == log.durable_offset() && ask.offset == log.end_offset();
+            if !has_all || log.latest_epoch() != Some(ask.last_fetched_epoch) {
+                return None;
+            }
+            self.serve_follower(&log, fetched).ok()?;
+            return Some(Found::nothing(self, &log));
+        }
+        if ask.last_fetched_epoch >= 0 {
+            return None;
+        }
+        let found = Found::nothing(self, &log);
         (ask.offset == found.end_for(ask)).then(|| Found { aborted: ask.committed.then(Vec::new), ..found })
     }
 
@@ -132,17 +180,24 @@ impl Partition {
         if let Err(error) = self.check_leader_epoch(ask.leader_epoch) {
             return Found::refused(error);
         }
-        if ask.as_follower {
-            // No other broker holds a replica of what is led here.
-            return Found::refused(ErrorCode::NOT_LEADER_OR_FOLLOWER);
-        }
-        let found = Found::nothing(&log);
         if ask.last_fetched_epoch >= 0 {
             match diverging(&log, ask) {
                 Ok(None) => {}
-                Ok(diverging) => return Found { diverging, ..found },
+                Ok(diverging) => return Found { diverging, ..Found::nothing(&self, &log) },
                 Err(error) => return Found::refused(error),
             }
+        }
+        // Order: what a follower has of another history says nothing.
+        if let Some(fetched) = ask.follower
+            && let Err(error) = self.serve_follower(&log, fetched)
+        {
+            // Kafka: who is no replica may know more than the leader, unless it names no epoch at all.
+            let is_stranger = error == ErrorCode::UNKNOWN_LEADER_EPOCH && ask.leader_epoch < 0;
+            return Found::refused(if is_stranger { ErrorCode::NOT_LEADER_OR_FOLLOWER } else { error });
+        }
+        let found = Found::nothing(&self, &log);
+        if ask.near >= 0 && self.has_follower_at(ask.near, ask.offset) {
+            return Found { preferred: ask.near, ..found };
         }
         let end = found.end_for(&ask);
         let read = async {
@@ -165,6 +220,15 @@ impl Partition {
         }
     }
 
+    /// Takes in how far a broker is that follows.
+    fn serve_follower(self: &Rc<Self>, log: &Log, fetched: Fetched) -> Result<(), ErrorCode> {
+        self.check_led()?;
+        if let Some(proposal) = self.fetched_by(log, fetched)? {
+            (self.home().cluster.propose_isr)(self.clone(), proposal);
+        }
+        Ok(())
+    }
+
     /// What a reader hears whose read failed. Unless the log is closed or gone, whoever runs the broker hears of it, too.
     pub(crate) async fn unreadable(&self, log: &Rc<Log>, error: &Error) -> ErrorCode {
         let is_open = self.log().is_some_and(|now| Rc::ptr_eq(&now, log));
@@ -178,31 +242,32 @@ impl Partition {
     }
 
     /// Resolves when there is more to read than up to `end`, or nothing any more; never if the log fails first.
-    pub(crate) fn grown_past(self: &Rc<Self>, end: i64, committed: bool) -> Growth {
+    pub(crate) fn grown_past(self: &Rc<Self>, end: i64, reader: Reader) -> Growth {
         let partition = self.clone();
-        match self.log().filter(|log| Self::readable_end(log, committed) <= end) {
+        let waits = self.is_alone() || reader == Reader::Follower;
+        match self.log().filter(|log| waits && self.readable_end(log, reader) <= end) {
             Some(log) => {
-                let durable = log.durable(Self::high_watermark(&log) + 1);
-                Growth::Next { partition, log, end, committed, durable }
+                let durable = log.durable(log.durable_offset() + 1);
+                Growth::Next { partition, log, end, reader, durable }
             }
-            None => Growth::Any(partition.grow(end, committed)),
+            None => Growth::Any(partition.grow(end, reader)),
         }
     }
 
-    fn grow(self: Rc<Self>, end: i64, committed: bool) -> LocalFuture<'static, ()> {
+    fn grow(self: Rc<Self>, end: i64, reader: Reader) -> LocalFuture<'static, ()> {
         Box::pin(async move {
             // Of a log that failed what is there is still read. One that was deleted is gone.
-            if self.until_past(end, committed).await.is_err() && self.log().is_some() {
+            if self.until_past(end, reader).await.is_err() && self.log().is_some() {
                 std::future::pending::<()>().await;
             }
         })
     }
 
-    async fn until_past(self: &Rc<Self>, end: i64, committed: bool) -> Result<(), Error> {
+    async fn until_past(self: &Rc<Self>, end: i64, reader: Reader) -> Result<(), Error> {
         let mut log = self.opened().await?;
-        while Self::readable_end(&log, committed) <= end {
+        while self.readable_end(&log, reader) <= end {
             // A transaction is decided by its marker, and that makes the log grow, too.
-            match log.durable(Self::high_watermark(&log) + 1).await {
+            match self.gone_on(&log, reader).await {
                 Err(_) if self.has_left(&log) => log = self.opened().await?,
                 grown => grown?,
             }
@@ -218,7 +283,7 @@ pub(crate) enum Growth {
         partition: Rc<Partition>,
         log: Rc<Log>,
         end: i64,
-        committed: bool,
+        reader: Reader,
         durable: Durable,
     },
     Any(LocalFuture<'static, ()>),
@@ -228,13 +293,13 @@ impl Future for Growth {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        if let Self::Next { partition, log, end, committed, durable } = &mut *self {
+        if let Self::Next { partition, log, end, reader, durable } = &mut *self {
             let grown = ready!(Pin::new(durable).poll(context));
-            if grown.is_ok() && Partition::readable_end(log, *committed) > *end {
+            if grown.is_ok() && partition.readable_end(log, *reader) > *end {
                 return Poll::Ready(());
             }
             // A transaction that is open, or a log that has moved or failed.
-            *self = Self::Any(partition.clone().grow(*end, *committed));
+            *self = Self::Any(partition.clone().grow(*end, *reader));
         }
         match &mut *self {
             Self::Any(growing) => growing.as_mut().poll(context),
@@ -362,8 +427,14 @@ mod tests {
         }
         executor.block_on(log.flush());
         log.delete_before(1, 0).unwrap();
-        let ask =
-            Ask { offset: 1, leader_epoch: -1, last_fetched_epoch: 4, as_follower: false, committed: false };
+        let ask = Ask {
+            offset: 1,
+            leader_epoch: -1,
+            last_fetched_epoch: 4,
+            follower: None,
+            committed: false,
+            near: -1,
+        };
         let found = diverging(&log, ask).unwrap().unwrap();
         assert_eq!((found.epoch, found.end_offset), (3, 2));
         let below = diverging(&log, Ask { offset: 0, ..ask });

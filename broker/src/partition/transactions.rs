@@ -40,8 +40,10 @@ impl Partition {
         let this = self.clone();
         Box::pin(async move {
             let log = this.opened().await.map_err(|error| error_code(&error))?;
+            // Whoever coordinates the transaction asks the broker that leads now.
+            this.check_led()?;
             let appended = this.append_marker(&log, &marker).map_err(|error| refusal_code(&error))?;
-            log.durable(appended.last_offset + 1).await.map_err(|error| error_code(&error))
+            this.kept(&log, appended.last_offset + 1).await.map_err(|error| error_code(&error))
         })
     }
 

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr};
 
+use cluster::metadata::SecurityProtocol;
 use reactor::Found;
 
 use super::Listening;
@@ -27,7 +28,8 @@ fn text(config: &Config, found: &str, listening: &[Listening], http: Option<Sock
             lines.push(format!("  listening {address} ({}{core})", listener.name));
         }
     }
-    lines.extend(http.map(|http| format!("  metrics   http://{http}/metrics")));
+    let scheme = if config.http_tls { "https" } else { "http" };
+    lines.extend(http.map(|http| format!("  metrics   {scheme}://{http}/metrics")));
     if let (Some(first), Some(listener)) = (listening.first(), config.listeners.first()) {
         let port = match listener.advertised_port {
             0 => first.addresses[0].port(),
@@ -37,9 +39,12 @@ fn text(config: &Config, found: &str, listening: &[Listening], http: Option<Sock
             Ok(address) => SocketAddr::new(address, port).to_string(),
             Err(_) => format!("{}:{port}", listener.advertised_host),
         };
-        lines.push(format!(
-            "Try:  echo hello | kcat -P -b {address} -t greetings && kcat -C -b {address} -t greetings -e"
-        ));
+        lines.push(match listener.protocol {
+            SecurityProtocol::Plaintext => format!(
+                "Try:  echo hello | kcat -P -b {address} -t greetings && kcat -C -b {address} -t greetings -e"
+            ),
+            _ => format!("Try:  millstream topic list -b {address} --command-config client.properties"),
+        });
     }
     lines.join("\n") + "\n"
 }
@@ -58,6 +63,7 @@ mod tests {
             command_line: &command_line,
             cpus: 2,
             host_name: "here",
+            read: |_| Err("there are no files".to_owned()),
         };
         let config = Config::load(&sources).unwrap();
         text(&config, "machine   Linux\nreactor   ring\n", listening, Some(([127, 0, 0, 1], 80).into()))

@@ -3,9 +3,9 @@
 #![allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirEntry, File};
+use std::fs::{self, DirBuilder, File};
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use cluster::data_dirs::{DataDir, Folder, MetadataLog, Owner, metadata_log};
@@ -120,8 +120,12 @@ fn trouble(path: &Path, what: &str, error: &dyn std::fmt::Display) -> Unusable {
     Unusable { text: format!("{what} {}: {error}", path.display()), is_passing: true }
 }
 
+/// Records, and what proves passwords, are nobody else's business.
+pub(crate) const OWNER_ONLY: u32 = 0o700;
+
 fn open(path: &Path, locks: &mut Vec<DirLock>) -> Result<Opened, Unusable> {
-    fs::create_dir_all(path).map_err(|error| trouble(path, "cannot create data directory", &error))?;
+    let made = DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(path);
+    made.map_err(|error| trouble(path, "cannot create data directory", &error))?;
     let lock = DirLock::exclusive(path).map_err(|error| Unusable {
         is_passing: !matches!(error, LockError::Held(_)),
         ..trouble(path, "data directory", &error)
@@ -139,7 +143,11 @@ fn open(path: &Path, locks: &mut Vec<DirLock>) -> Result<Opened, Unusable> {
         ..DataDir::default()
     };
     for entry in fs::read_dir(path).map_err(failed)? {
-        take_in(&mut found, &entry.map_err(failed)?);
+        let entry = entry.map_err(failed)?;
+        // Users put a partition on another disk by a link, too.
+        let is_dir =
+            entry.file_type().is_ok_and(|kind| kind.is_dir() || kind.is_symlink() && entry.path().is_dir());
+        take_in(&mut found, &entry.file_name().to_string_lossy(), is_dir, || owner(&entry.path()));
     }
     Ok(Opened { path: path.to_owned(), place: (facts.dev(), facts.ino()), properties, found })
 }
@@ -156,15 +164,12 @@ fn read(dir: &Path) -> Result<Option<MetaProperties>, Unusable> {
     }
 }
 
-fn take_in(found: &mut DataDir, entry: &DirEntry) {
-    let name = entry.file_name().to_string_lossy().into_owned();
-    // Users put a partition on another disk by a link, too.
-    let is_dir =
-        entry.file_type().is_ok_and(|kind| kind.is_dir() || kind.is_symlink() && entry.path().is_dir());
-    match parse_folder_name(&name) {
+/// One entry of the directory.
+pub(super) fn take_in(found: &mut DataDir, name: &str, is_dir: bool, owner: impl FnOnce() -> Owner) {
+    match parse_folder_name(name) {
         _ if !is_dir => {
-            found.was_used |= catalogue::parse_file_name(&name).is_some()
-                || [RECOVERY_POINTS, LOG_STARTS, HIGH_WATERMARKS].contains(&name.as_str());
+            found.was_used |= catalogue::parse_file_name(name).is_some()
+                || [RECOVERY_POINTS, LOG_STARTS, HIGH_WATERMARKS].contains(&name);
         }
         _ if name == METADATA_LOG => found.has_metadata_log = true,
         Some(folder) if folder.state == FolderState::InUse => {
@@ -173,7 +178,7 @@ fn take_in(found: &mut DataDir, entry: &DirEntry) {
         }
         Some(folder) if folder.state == FolderState::Future => {
             let (topic, partition) = (folder.topic, folder.partition);
-            found.copies.push(Folder { topic, partition, owner: owner(&entry.path()) });
+            found.copies.push(Folder { topic, partition, owner: owner() });
         }
         _ => {}
     }

@@ -10,6 +10,7 @@ use storage::catalogue::{self, Frame, Header, Seal};
 use storage::checkpoint::{
     PartitionOffset, parse_clean_shutdown, print_clean_shutdown, print_offsets, read_whole, write_atomically,
 };
+use storage::data_dir::folder_name;
 use storage::disk::Disk;
 use storage::format::{CLEAN_SHUTDOWN, HIGH_WATERMARKS, LOG_STARTS, RECOVERY_POINTS};
 
@@ -30,6 +31,8 @@ pub(crate) struct Closed {
     pub(crate) partition: i32,
     pub(crate) start_offset: i64,
     pub(crate) end_offset: i64,
+    /// Below the end where others may lack the last of it.
+    pub(crate) high_watermark: i64,
 }
 
 /// What the last stop left in one data directory.
@@ -41,6 +44,11 @@ pub(crate) struct LastStop {
 }
 
 impl LastStop {
+    /// The registration of the run that ended in order.
+    pub(crate) fn broker_epoch(&self) -> Option<i64> {
+        self.seal.as_ref().map(|seal| seal.broker_epoch)
+    }
+
     /// Reads the marker of a clean stop and takes it away, durably: from here on a crash is a crash.
     pub(crate) async fn take(disk: &dyn Disk) -> Result<Self, Error> {
         let Some(marker) = read_whole(disk, CLEAN_SHUTDOWN, CHECKPOINT_BYTES_MAX).await? else {
@@ -55,9 +63,12 @@ impl LastStop {
     }
 }
 
-fn closed(home: usize, entry: &catalogue::Entry) -> Closed {
+fn closed(at: usize, home: &Home, entry: &catalogue::Entry) -> Closed {
+    let folder = folder_name(&entry.topic, entry.partition);
+    let high_watermark = home.high_watermarks.borrow().get(&folder).copied();
     Closed {
-        home,
+        home: at,
+        high_watermark: high_watermark.unwrap_or(entry.recovery.offset),
         topic: entry.topic.clone(),
         partition: entry.partition,
         start_offset: entry.log_start_offset,
@@ -89,6 +100,7 @@ impl Shard {
             *home.noted.borrow_mut() =
                 noted::read(&*home.disk, stop.was_in_order || epochs.kafka_ran_last()).await?;
             self.load_cleaner_offsets(home).await?;
+            self.load_high_watermarks(home).await?;
             let moved = known.cores.iter().any(|core| *core as usize >= self.cores);
             // Also a sign that the directory was used: see `cluster::data_dirs`.
             let is_first = known.cores.is_empty() && self.core == 0;
@@ -198,8 +210,12 @@ impl Shard {
     /// Closes every log of this core.
     pub(crate) async fn close_partitions(self: &Rc<Self>) -> Vec<Closed> {
         self.end_noting().await;
+        self.end_following().await;
         self.open_what_a_crash_left().await;
         let partitions: Vec<_> = self.partitions.borrow().values().cloned().collect();
+        for home in &self.homes {
+            self.collect_high_watermarks(home);
+        }
         for partition in partitions {
             match partition.close().await {
                 Ok(Some(entry)) => _ = partition.home().know(entry),
@@ -213,7 +229,11 @@ impl Shard {
         let mut all = Vec::new();
         for (at, home) in self.homes.iter().enumerate() {
             all.extend(
-                home.known.borrow().values().filter(|entry| entry.is_clean).map(|entry| closed(at, entry)),
+                home.known
+                    .borrow()
+                    .values()
+                    .filter(|entry| entry.is_clean)
+                    .map(|entry| closed(at, home, entry)),
             );
             all.extend(self.noted_alone(home).into_iter().map(|noted| Closed {
                 home: at,
@@ -221,6 +241,7 @@ impl Shard {
                 partition: noted.partition,
                 start_offset: noted.start_offset,
                 end_offset: noted.recovery_point,
+                high_watermark: noted.recovery_point,
             }));
         }
         all
@@ -245,8 +266,8 @@ impl Shard {
             };
             let points = of(|one| one.end_offset);
             seals.push(seal(broker_epoch, &points));
-            write_atomically(&*home.disk, RECOVERY_POINTS, points.clone()).await?;
-            write_atomically(&*home.disk, HIGH_WATERMARKS, points).await?;
+            write_atomically(&*home.disk, RECOVERY_POINTS, points).await?;
+            write_atomically(&*home.disk, HIGH_WATERMARKS, of(|one| one.high_watermark)).await?;
             write_atomically(&*home.disk, LOG_STARTS, of(|one| one.start_offset)).await?;
         }
         let sealing = self.on_every_core(move |shard| {

@@ -5,13 +5,18 @@ use std::rc::Rc;
 
 use storage::Error;
 use storage::catalogue::Entry;
-use storage::checkpoint::{PartitionOffset, print_offsets, write_atomically};
-use storage::format::LOG_STARTS;
+use storage::checkpoint::{PartitionOffset, parse_offsets, print_offsets, read_whole, write_atomically};
+use storage::data_dir::folder_name;
+use storage::format::{HIGH_WATERMARKS, LOG_STARTS};
 use tokio::sync::MutexGuard;
 
 use super::Shard;
+use crate::partition::Partition;
 use crate::partition::home::Home;
 use crate::partition::noted::Noted;
+
+/// For any number of partitions that fits a broker it is far smaller.
+const FILE_BYTES_MAX: usize = 64 << 20;
 
 /// A start that DeleteRecords has moved on. Any other follows from the segments.
 fn moved_start(entry: &Entry) -> Option<PartitionOffset> {
@@ -76,6 +81,64 @@ impl Shard {
             write_atomically(&*home.disk, LOG_STARTS, print_offsets(&starts)).await?;
         }
         Ok(())
+    }
+
+    /// What was written down of logs that other brokers have, too: up to where everybody had them.
+    pub(super) async fn load_high_watermarks(&self, home: &Home) -> Result<(), Error> {
+        if self.config.membership.is_none() {
+            return Ok(());
+        }
+        let bytes = read_whole(&*home.disk, HIGH_WATERMARKS, FILE_BYTES_MAX).await?.unwrap_or_default();
+        let noted = parse_offsets(&bytes).unwrap_or_default().into_iter();
+        let noted = noted.map(|line| (folder_name(&line.topic, line.partition), line.offset));
+        *home.high_watermarks.borrow_mut() = noted.collect();
+        Ok(())
+    }
+
+    /// True if some have moved since.
+    pub(super) fn collect_high_watermarks(&self, home: &Rc<Home>) -> bool {
+        let mut noted = home.high_watermarks.borrow_mut();
+        let mut has_moved = false;
+        for partition in self.partitions.borrow().values().filter(|it| !it.is_alone() && it.is_at(home)) {
+            if let Some(log) = partition.log() {
+                let now = partition.high_watermark(&log);
+                has_moved |= noted.insert(partition.dir().folder(), now) != Some(now);
+            }
+        }
+        has_moved
+    }
+
+    /// `replication-offset-checkpoint`, on core 0 of a member, for all cores.
+    pub(super) async fn save_high_watermarks(self: &Rc<Self>) {
+        let Some(_turn) = self.turn_to_note().await else { return };
+        let told = self.on_every_core(|shard| {
+            let told = |home: &Rc<Home>| {
+                let has_moved = shard.collect_high_watermarks(home);
+                (has_moved, shard.own_high_watermarks(home))
+            };
+            Box::pin(std::future::ready(shard.homes.iter().map(told).collect::<Vec<_>>()))
+        });
+        let told = told.await;
+        for (at, home) in self.homes.iter().enumerate() {
+            if told.iter().any(|core| core[at].0) {
+                let all: Vec<PartitionOffset> = told.iter().flat_map(|core| core[at].1.clone()).collect();
+                let written = write_atomically(&*home.disk, HIGH_WATERMARKS, print_offsets(&all)).await;
+                if let Err(error) = written {
+                    tracing::warn!(%error, "replication-offset-checkpoint cannot be written");
+                }
+            }
+        }
+    }
+
+    fn own_high_watermarks(&self, home: &Rc<Home>) -> Vec<PartitionOffset> {
+        let noted = home.high_watermarks.borrow();
+        let partitions = self.partitions.borrow();
+        let mine = partitions.values().filter(|it| !it.is_alone() && it.is_at(home));
+        let line = |it: &Rc<Partition>| {
+            let offset = *noted.get(&it.dir().folder())?;
+            Some(PartitionOffset { topic: it.topic.to_string(), partition: it.index, offset })
+        };
+        mine.filter_map(line).collect()
     }
 
     fn log_starts(&self, home: &Home) -> Vec<PartitionOffset> {

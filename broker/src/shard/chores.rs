@@ -15,6 +15,8 @@ const SPACE_EVERY: Duration = Duration::from_millis(500);
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(5);
 /// How soon after a recovery, so that what was read then is not read at the next start too.
 const RECOVERED_EVERY: Duration = Duration::from_millis(200);
+/// Kafka looks every half of `replica.lag.time.max.ms`, and so may see it late.
+const ISR_EVERY: Duration = Duration::from_secs(1);
 const EXPIRE_EVERY: Duration = Duration::from_secs(60);
 const RETRY_EVERY: Duration = Duration::from_secs(60);
 const IDLE_EVERY: Duration = Duration::from_secs(1);
@@ -22,7 +24,11 @@ const IDLE_EVERY: Duration = Duration::from_secs(1);
 const AGE_EVERY: Duration = Duration::from_secs(5);
 const CLIENTS_EVERY: Duration = Duration::from_secs(1);
 const STALLED_EVERY: Duration = Duration::from_millis(500);
+/// How often it is looked whether keys of identity providers are due.
+const JWKS_EVERY: Duration = Duration::from_secs(1);
+const KEYS_EVERY: Duration = Duration::from_secs(5);
 const NEWCOMERS_EVERY: Duration = Duration::from_millis(500);
+const QUOTAS_EVERY: Duration = Duration::from_secs(10);
 
 /// Starts them; they end with the shard.
 pub(crate) async fn start(shard: &Rc<Shard>) {
@@ -40,8 +46,25 @@ pub(crate) async fn start(shard: &Rc<Shard>) {
         })
     });
     every(shard, CLIENTS_EVERY, |shard| Box::pin(async move { forget_silent_clients(&shard) }));
+    every(shard, QUOTAS_EVERY, |shard| Box::pin(async move { shard.quotas.forget_idle() }));
     if shard.core == 0 {
         every(shard, NEWCOMERS_EVERY, |shard| Box::pin(async move { shard.look_after_newcomers() }));
+        if let Some(rules) = &shard.config.delegation_tokens
+            && shard.config.membership.is_none()
+        {
+            every(shard, rules.check_interval, |shard| Box::pin(async move { shard.forget_tokens().await }));
+        }
+        every(shard, KEYS_EVERY, |shard| Box::pin(async move { shard.renew_keys().await }));
+        if shard.config.sasl.values().any(|sasl| sasl.oauthbearer.is_some()) {
+            every(shard, JWKS_EVERY, |shard| Box::pin(async move { shard.renew_jwks().await }));
+        }
+    }
+    if shard.config.membership.is_some() {
+        every(shard, ISR_EVERY, |shard| Box::pin(async move { shard.shrink_isrs() }));
+        if shard.core == 0 {
+            let interval = shard.config.replication.checkpoint_interval;
+            every(shard, interval, |shard| Box::pin(async move { shard.save_high_watermarks().await }));
+        }
     }
     super::retention::start(shard);
     super::cleaning::start(shard);
@@ -166,6 +189,28 @@ fn group_values(groups: &GroupMetrics) -> [Value; 6] {
     ]
 }
 
+fn replica_values(shard: &Shard) -> [Value; 4] {
+    let counts = shard.count_replicas();
+    [
+        Value::gauge("led_partitions", "Partitions of this core that this broker leads", counts.led as u64),
+        Value::gauge(
+            "followed_partitions",
+            "Partitions of this core that this broker has from others",
+            counts.followed as u64,
+        ),
+        Value::gauge(
+            "under_replicated_partitions",
+            "Partitions led here of which some replicas are not in sync",
+            counts.under_replicated as u64,
+        ),
+        Value::gauge(
+            "under_min_isr_partitions",
+            "Partitions led here with fewer replicas in sync than min.insync.replicas: acks=all is refused",
+            counts.under_min_isr as u64,
+        ),
+    ]
+}
+
 /// A core's metrics, with what is counted at the moment of asking.
 pub(crate) fn measure(shard: &Shard) -> Snapshot {
     let mut snapshot = shard.metrics.snapshot();
@@ -176,6 +221,7 @@ pub(crate) fn measure(shard: &Shard) -> Snapshot {
         shard.homes.iter().filter_map(|home| Some(home.commit_log.borrow().as_ref()?.written())).collect();
     snapshot.values.extend(group_values(&groups));
     snapshot.values.extend(shard.measure_transactions());
+    snapshot.values.extend(replica_values(shard));
     snapshot.values.extend([
         Value::count(
             "commit_log_writes",
@@ -219,6 +265,7 @@ pub(crate) fn measure(shard: &Shard) -> Snapshot {
         ),
     ]);
     snapshot.groups = groups;
+    snapshot.quotas = shard.quotas.measure();
     shard.measure_clients(&mut snapshot);
     snapshot.values.extend(shard.cleaning.measure());
     snapshot

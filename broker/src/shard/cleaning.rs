@@ -179,9 +179,9 @@ fn candidate(shard: &Shard, home: &Home, folder: &str, entry: &Entry) -> Option<
     if partition.as_ref().is_some_and(|partition| partition.is_copied()) {
         return None;
     }
-    let facts = match partition.and_then(|partition| partition.log()) {
-        Some(log) => {
-            log.replicated_up_to(Partition::high_watermark(&log));
+    let facts = match partition.and_then(|partition| Some((partition.log()?, partition))) {
+        Some((log, partition)) => {
+            log.replicated_up_to(partition.high_watermark(&log));
             log.compaction_facts()
         }
         None => entry.compaction_facts(),

@@ -1,13 +1,16 @@
 //! Settings that change while the broker runs: asked of the controller, and followed by what this core owns.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use cluster::access::Operation;
 use cluster::controller::{AlterConfigs, Command, Reply};
+use cluster::live_settings::key_setting;
 use cluster::metadata::{MetadataRecord, ResourceKind};
 use protocol::error_code::ErrorCode;
 use storage::disk::LocalFuture;
 
+use super::access::{Rights, refusal};
 use super::{PartitionId, Shard};
 use crate::loggers;
 
@@ -19,18 +22,23 @@ pub(crate) struct Altered {
     pub(crate) message: Option<String>,
 }
 
-/// Whose settings some records changed.
+/// Whose settings some records changed, and whether quotas.
 #[derive(Default)]
 pub(super) struct Changed {
     topics: BTreeSet<String>,
     /// A broker's, which are defaults of every topic's, too.
     brokers: bool,
     client_metrics: bool,
+    /// Of a listener.
+    keys: bool,
+    quotas: bool,
 }
 
 impl Changed {
     pub(super) fn note(&mut self, record: &MetadataRecord) {
+        self.quotas |= matches!(record, MetadataRecord::ClientQuota(_));
         let MetadataRecord::Config(record) = record else { return };
+        self.keys |= key_setting(&record.name).is_some();
         match ResourceKind::from_code(record.resource_type) {
             Some(ResourceKind::Topic) => _ = self.topics.insert(record.resource_name.clone()),
             Some(ResourceKind::Broker) => self.brokers = true,
@@ -41,20 +49,37 @@ impl Changed {
 }
 
 impl Shard {
-    /// Has settings changed. The outcomes, in the order asked, come when every core has followed.
+    /// Has those settings changed that the caller may change. The outcomes come when every core has followed, the refusals last.
     pub(crate) fn alter_configs(
         self: &Rc<Self>,
-        command: AlterConfigs,
+        rights: Rights<'_>,
+        mut command: AlterConfigs,
     ) -> LocalFuture<'static, Vec<Altered>> {
+        let denied = forbidden(rights, &mut command);
+        let altering = self.alter_allowed_configs(command);
+        Box::pin(async move {
+            let mut altered = altering.await;
+            altered.extend(denied);
+            altered
+        })
+    }
+
+    fn alter_allowed_configs(self: &Rc<Self>, command: AlterConfigs) -> LocalFuture<'static, Vec<Altered>> {
         let asked: Vec<(i8, String)> =
             command.resources.iter().map(|resource| (resource.kind, resource.name.clone())).collect();
         let validate_only = command.validate_only;
         let is_logger = |kind| ResourceKind::from_code(kind) == Some(ResourceKind::BrokerLogger);
         let levels = command.resources.iter().map(|it| is_logger(it.kind).then(|| it.changes.clone()));
         let levels: Vec<_> = levels.collect();
-        let deciding = self.decide(Command::AlterConfigs(command));
+        // Members are only asked for what is their own: the rest went to the controller.
+        let own = self.config.membership.is_some().then(|| vec![Ok(()); command.resources.len()]);
+        let deciding = own.is_none().then(|| self.decide(Command::AlterConfigs(command)));
         Box::pin(async move {
-            let outcomes = match deciding.await {
+            let decided = match deciding {
+                Some(deciding) => deciding.await,
+                None => Ok(Reply::AlterConfigs(own.unwrap_or_default())),
+            };
+            let outcomes = match decided {
                 Ok(Reply::AlterConfigs(outcomes)) => outcomes,
                 Ok(other) => unreachable!("settings were to be changed, the answer is {other:?}"),
                 Err(error) => {
@@ -80,13 +105,20 @@ impl Shard {
 
     /// This core acts on what holds now. What groups go by they find in the image.
     pub(super) fn follow(&self, changed: &Changed) {
+        if changed.quotas {
+            self.follow_quotas();
+        }
         let image = self.image.borrow();
         if changed.client_metrics {
             self.follow_subscriptions(&image);
         }
         if changed.brokers {
             self.live.set(self.config.live_now(&image));
+            *self.connection_limits.borrow_mut() = self.config.connection_limits_now(&image);
             self.follow_live();
+            if changed.keys {
+                self.distrust_keys();
+            }
             self.topic_settings.borrow_mut().clear();
             for (id, partition) in self.partitions.borrow().iter() {
                 partition.apply_settings(self.settings_of(&image, id.topic, &partition.topic));
@@ -116,8 +148,25 @@ impl Shard {
             home.producer_expiry_ms.set(live.producer_id_expiration_ms);
         }
         // Core 0 counts the connections of all; nobody waits elsewhere.
-        self.dealt.borrow_mut().admit(self.connection_limits());
+        self.admit_waiting();
     }
+}
+
+/// Takes out what the caller may not change. What comes twice is refused by the controller.
+fn forbidden(rights: Rights<'_>, command: &mut AlterConfigs) -> Vec<Altered> {
+    let mut counts: BTreeMap<(i8, String), usize> = BTreeMap::new();
+    command.resources.iter().for_each(|it| *counts.entry((it.kind, it.name.clone())).or_default() += 1);
+    let mut denied = Vec::new();
+    command.resources.retain(|it| {
+        let asked = (it.kind, it.name.clone());
+        let refused = match counts[&asked] {
+            1 => rights.allow_configs(Operation::AlterConfigs, it.kind, &it.name).err(),
+            _ => None,
+        };
+        denied.extend(refused.map(|error| Altered::of(asked, error, refusal(error))));
+        refused.is_none()
+    });
+    denied
 }
 
 impl Altered {

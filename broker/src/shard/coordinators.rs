@@ -32,6 +32,11 @@ pub(crate) trait Coordinated: Machine<Reply: Send + 'static> + 'static {
     /// Those of a core.
     fn of(shard: &Shard) -> &Coordinators<Self>;
 
+    /// How long an answer may wait for other brokers' copies. None: until they have it, or another broker leads.
+    fn patience(_config: &Config) -> Option<Duration> {
+        None
+    }
+
     /// One was made: what it needs beside it begins.
     fn begun(_shard: &Rc<Shard>, _id: PartitionId, _coordinator: &Rc<Coordinator<Self>>) {}
 }
@@ -137,7 +142,8 @@ impl Shard {
             timeout_ms: CREATE_TIMEOUT_MS,
             ..CreateTopicsRequest::default()
         };
-        self.create_in_passing(CreateTopics { request, topic_ids: vec![topic_id], random: host().random() })
+        let command = CreateTopics { request, topic_ids: vec![topic_id], random: host().random() };
+        self.create_in_passing(command, None)
     }
 
     /// A coordinator of this core, made when first asked for.
@@ -152,8 +158,9 @@ impl Shard {
         if self.is_closing() {
             return None;
         }
-        let partition = self.partition(id).ok()?;
-        let coordinator = Coordinator::new(partition, coordinators.settings.clone(), self.image.clone());
+        let partition = self.partition(id).ok().filter(|partition| partition.check_led().is_ok())?;
+        let (settings, patience) = (coordinators.settings.clone(), M::patience(&self.config));
+        let coordinator = Coordinator::new(partition, settings, patience, self.image.clone());
         coordinators.running.borrow_mut().insert(id, coordinator.clone());
         M::begun(self, id, &coordinator);
         Some(coordinator)

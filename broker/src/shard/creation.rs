@@ -12,6 +12,7 @@ use reactor::host;
 use storage::disk::LocalFuture;
 
 use super::Shard;
+use super::quotas::Mutator;
 
 /// What was told of late: clients ask again many times a second.
 #[derive(Default)]
@@ -35,9 +36,13 @@ impl Told {
 
 impl Shard {
     /// Ready when the topics are there, or cannot be.
-    pub(crate) fn create_in_passing(self: &Rc<Self>, command: CreateTopics) -> LocalFuture<'static, ()> {
+    pub(crate) fn create_in_passing(
+        self: &Rc<Self>,
+        command: CreateTopics,
+        mutator: Option<Mutator>,
+    ) -> LocalFuture<'static, ()> {
         let shard = self.clone();
-        let deciding = self.decide(Command::CreateTopics(command));
+        let deciding = self.decide_within(Command::CreateTopics(command), mutator);
         Box::pin(async move {
             match deciding.await {
                 Ok(Reply::CreateTopics(answer)) => answer.topics.iter().for_each(|it| shard.tell_refused(it)),

@@ -4,6 +4,7 @@ use std::future::ready;
 use std::rc::Rc;
 
 use cluster::controller::{Command, TakeDirsOffline};
+use reactor::host;
 
 use super::Shard;
 
@@ -42,7 +43,7 @@ impl Shard {
         if !self.homes.iter().any(|home| home.place.is_log_dir && !home.is_offline.get()) {
             // Kafka: halts.
             tracing::error!("no data directory is left: the broker ends");
-            std::process::exit(FAILED);
+            host().exit(FAILED);
         }
         let lost = TakeDirsOffline {
             broker_id: self.config.node_id,

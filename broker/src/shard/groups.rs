@@ -1,6 +1,7 @@
 //! Groups: each lives where its partition of `__consumer_offsets` does.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use cluster::groups::{Command, Groups};
 use protocol::ids::Uuid;
@@ -19,6 +20,10 @@ impl Coordinated for Groups {
 
     fn of(shard: &Shard) -> &Coordinators<Self> {
         &shard.groups
+    }
+
+    fn patience(config: &Config) -> Option<Duration> {
+        Some(config.replication.commit_timeout)
     }
 }
 

@@ -3,11 +3,10 @@
 use std::rc::Rc;
 
 use cluster::controller::{Command, Reply, StartLeaderEpoch};
-use protocol::messages::PartitionChangeRecord;
 use storage::Error;
 use storage::disk::LocalFuture;
 
-use super::{PartitionId, Shard, here};
+use super::here;
 use crate::partition::Partition;
 
 /// Has the controller begin a new epoch of a partition of this core whose log is being opened. When this returns well, the
@@ -26,16 +25,4 @@ pub(crate) fn start(partition: Rc<Partition>) -> LocalFuture<'static, Result<(),
         };
         started.map_err(|refused| Error::Fenced(format!("it gets no new leader epoch: {}", refused.code)))
     })
-}
-
-impl Shard {
-    /// A partition that was asked for already has the epoch that the image says.
-    pub(super) fn follow_leader_epoch(&self, changed: &PartitionChangeRecord) {
-        let id = PartitionId { topic: changed.topic_id, index: changed.partition_id };
-        let Some(partition) = self.partitions.borrow().get(&id).cloned() else { return };
-        let image = self.image.borrow();
-        if let Some(registered) = image.topics.by_id(id.topic).and_then(|topic| topic.partition(id.index)) {
-            partition.leader_epoch.set(registered.leader_epoch);
-        }
-    }
 }

@@ -11,10 +11,12 @@ use foldhash::HashMap;
 use reactor::host;
 use storage::disk::{Class, LocalFuture};
 
+use super::timed::timed;
 use super::{Shard, here};
 use crate::promise::{Promise, Promised, promise};
 
-type Answer = Box<dyn Any + Send>;
+/// What the work gave, and how many nanoseconds the other core spent on it, if that is asked for.
+type Answer = (Box<dyn Any + Send>, u64);
 
 /// Answers this core still waits for, by the number it sent along.
 #[derive(Default)]
@@ -22,6 +24,7 @@ pub(crate) struct Mailbox {
     next: Cell<u64>,
     waiting: RefCell<HashMap<u64, Promise<Answer>>>,
     asked: Cell<Asked>,
+    spent_ns: Cell<u64>,
 }
 
 /// Whose work was asked for since this was last taken.
@@ -58,6 +61,11 @@ impl Mailbox {
         self.asked.take()
     }
 
+    /// What other cores have spent on what this one waited for, since this was last taken.
+    pub(crate) fn take_spent_ns(&self) -> u64 {
+        self.spent_ns.take()
+    }
+
     fn deliver(&self, number: u64, answer: Answer) {
         let promise = self.waiting.borrow_mut().remove(&number);
         promise.expect("each answer is awaited once").fulfil(answer);
@@ -78,21 +86,36 @@ impl Shard {
         let (number, promised) = self.mailbox.expect();
         let from = self.core;
         self.metrics.hops.add(1);
+        let is_timed = self.quotas.are_set();
         let woken = host().send(
             core,
             Box::new(move || {
+                let began_ns = if is_timed { host().now_ns() } else { 0 };
                 let running = work(&here());
+                let spent_ns = Cell::new(if is_timed { host().now_ns() - began_ns } else { 0 });
                 host().spawn(
                     Class::Append,
                     Box::pin(async move {
-                        let answer: Answer = Box::new(running.await);
+                        let given = if is_timed {
+                            timed(running, |time_ns| spent_ns.set(spent_ns.get() + time_ns)).await
+                        } else {
+                            running.await
+                        };
+                        let answer: Answer = (Box::new(given), spent_ns.get());
                         host().send(from, Box::new(move || here().mailbox.deliver(number, answer)));
                     }),
                 );
             }),
         );
         self.mailbox.asked.set(self.mailbox.asked.get().and(core, woken));
-        Box::pin(async move { *promised.await.downcast::<R>().expect("the work's own answer") })
+        Box::pin(async move {
+            let (given, spent_ns) = promised.await;
+            if spent_ns > 0 {
+                let mailbox = &here().mailbox;
+                mailbox.spent_ns.set(mailbox.spent_ns.get() + spent_ns);
+            }
+            *given.downcast::<R>().expect("the work's own answer")
+        })
     }
 
     /// Runs `work` on every core and waits until all have.

@@ -1,28 +1,42 @@
-//! Offsets that are to be committed, seen with what this core knows of their topics.
+//! Offsets that are to be committed, seen with what this core knows of their topics, and what their readers may do.
 
+use cluster::access::{Operation, Resource};
 use cluster::metadata::Image;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 
+use super::access::Rights;
+
 /// A topic's name and id, of which a client says one.
-fn found(image: &Image, topic: &OffsetCommitRequestTopic, by_id: bool) -> Result<(String, Uuid), ErrorCode> {
+fn found(
+    image: &Image,
+    rights: Rights<'_>,
+    topic: &OffsetCommitRequestTopic,
+    by_id: bool,
+) -> Result<(String, Uuid), ErrorCode> {
     let (found, error) = match by_id {
         true => (image.topics.by_id(topic.topic_id), ErrorCode::UNKNOWN_TOPIC_ID),
         false => (image.topics.by_name(&topic.name), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
     };
+    let name = found.map_or(topic.name.as_str(), |found| &found.name);
+    // Kafka: that there is none of an id is no secret.
+    if (found.is_some() || !by_id) && !rights.allow(Operation::Read, Resource::topic(name)) {
+        return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+    }
     found.map(|found| (found.name.to_string(), found.id)).ok_or(error)
 }
 
-/// What of a topic the group is asked to keep; what is unknown is answered here.
+/// What of a topic the group is asked to keep; what is unknown or forbidden is answered here.
 pub(crate) fn known(
     image: &Image,
+    rights: Rights<'_>,
     mut topic: OffsetCommitRequestTopic,
     by_id: bool,
     answers: &mut Vec<OffsetCommitResponseTopic>,
 ) -> Option<OffsetCommitRequestTopic> {
-    match found(image, &topic, by_id) {
+    match found(image, rights, &topic, by_id) {
         Ok((name, id)) => (topic.name, topic.topic_id) = (name, id),
         Err(error) => {
             answers.push(refused(topic, error));

@@ -82,9 +82,21 @@ impl Shard {
         let registered = topic.partition(id.index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
         let dir = LogDir { topic: topic.name.to_string(), partition: id.index, topic_id: id.topic };
         let settings = self.settings_of(&image, id.topic, &topic.name);
+        if self.config.membership.is_some() && !registered.replicas.contains(&self.config.node_id) {
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
         let home = self.home_of(id, registered).ok_or_else(|| self.why_away(registered))?;
         let known = home.known.borrow().get(&dir.folder()).cloned();
-        Ok(Partition::new(dir, registered.leader_epoch, settings, known, home))
+        let partition = Partition::new(dir, registered.leader_epoch, settings, known, home);
+        if self.config.membership.is_some() {
+            partition.take_role(
+                registered,
+                self.config.node_id,
+                &self.image,
+                self.config.replication.lag_max_ms,
+            );
+        }
+        Ok(partition)
     }
 
     /// Kafka: what fails while it is served is offline. What a start did not find has no leader, and no more is said.

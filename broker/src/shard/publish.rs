@@ -15,6 +15,7 @@ use storage::disk::{Class, LocalFuture};
 
 use super::Shard;
 use super::configs::Changed;
+use super::quotas::Mutator;
 use crate::controller::{Controller, ControllerError, Decided, Node, Quorum};
 use crate::partition::Partition;
 use crate::partition::decision::{Decision, topic_is_deleted};
@@ -31,7 +32,7 @@ impl Shard {
     ) -> Result<(), ControllerError> {
         *self.controller.borrow_mut() = Some(controller.clone());
         // Order: the old registration knows the directories that are missing, the new one does not.
-        self.assign(assignments).await?;
+        self.assign_to_dirs(assignments).await?;
         let end_offset = controller.end_offset();
         controller.start_upkeep();
         let incarnation = Uuid::from_u64_pair(host().random(), host().random());
@@ -50,7 +51,10 @@ impl Shard {
     }
 
     /// Has it written down where partitions lie. Metadata that is too old to say it leaves it to `places`.
-    async fn assign(self: &Rc<Self>, mut assignments: Vec<Assignment>) -> Result<(), ControllerError> {
+    pub(crate) async fn assign_to_dirs(
+        self: &Rc<Self>,
+        mut assignments: Vec<Assignment>,
+    ) -> Result<(), ControllerError> {
         if assignments.is_empty() {
             return Ok(());
         }
@@ -92,12 +96,21 @@ impl Shard {
         self: &Rc<Self>,
         command: Command,
     ) -> LocalFuture<'static, Result<Reply, ControllerError>> {
+        self.decide_within(command, None)
+    }
+
+    /// As [`Shard::decide`], for who may not create and delete as many partitions as it likes.
+    pub(crate) fn decide_within(
+        self: &Rc<Self>,
+        command: Command,
+        mutator: Option<Mutator>,
+    ) -> LocalFuture<'static, Result<Reply, ControllerError>> {
         self.on(0, move |shard| {
             let (shard, (promise, promised)) = (shard.clone(), promise());
             // A task of its own: whoever asked may go away or stand still, and the next command waits for this one.
             host().spawn(
                 Class::Append,
-                Box::pin(async move { promise.fulfil(shard.decide_in_turn(command).await) }),
+                Box::pin(async move { promise.fulfil(shard.decide_in_turn(command, mutator).await) }),
             );
             Box::pin(promised)
         })
@@ -128,18 +141,28 @@ impl Shard {
         expected.await
     }
 
-    async fn decide_in_turn(self: Rc<Self>, command: Command) -> Result<Reply, ControllerError> {
+    async fn decide_in_turn(
+        self: Rc<Self>,
+        command: Command,
+        mutator: Option<Mutator>,
+    ) -> Result<Reply, ControllerError> {
+        if let Some(member) = self.member() {
+            return member.decide(command).await;
+        }
         let controller = self.controller.borrow().clone().ok_or(ControllerError::Closed)?;
         // Until all cores have followed: a topic made again must not meet folders that are on their way out.
         let _turn = controller.turn().await;
-        let (reply, decided) = controller.decide(command).await?;
+        let mut mutations = self.mutations(mutator.as_ref());
+        let deciding = controller.decide(command, &mut mutations).await;
+        self.keep_mutations(mutator, mutations);
+        let (reply, decided) = deciding?;
         if let Some(decided) = decided {
             self.publish(decided).await;
         }
         Ok(reply)
     }
 
-    async fn publish(self: &Rc<Self>, decided: Decided) {
+    pub(super) async fn publish(self: &Rc<Self>, decided: Decided) {
         self.on_every_core(move |shard| {
             let removed = shard.apply(&decided);
             Box::pin(async move {
@@ -169,12 +192,15 @@ impl Shard {
     /// of removed ones are out of the way.
     fn apply(self: &Rc<Self>, decided: &Decided) -> Vec<Promised<()>> {
         let (mut gone, mut changed) = (Vec::new(), Changed::default());
+        let mut going = Vec::new();
         for (at, record) in decided.records.iter() {
             gone.extend(self.apply_one(record, *at));
+            going.extend(self.follow_record(record));
             changed.note(record);
         }
         self.follow(&changed);
-        gone.into_iter().map(|partition| self.delete(partition)).collect()
+        going.extend(gone.into_iter().map(|partition| self.delete(partition)));
+        going
     }
 
     /// The partitions that are no more.
@@ -192,11 +218,13 @@ impl Shard {
             _ => Vec::new(),
         };
         if let Err(error) = self.image.borrow_mut().apply(record, at) {
+            if self.config.membership.is_some() {
+                // Kafka: a fault to be seen, and the rest of the metadata goes on.
+                tracing::error!(%error, "the metadata has something that this version does not understand");
+                return gone;
+            }
             // The controller applied the same record to the same image: this cannot go on.
             panic!("metadata record at offset {}: {}", error.offset, error.reason);
-        }
-        if let MetadataRecord::PartitionChange(changed) = record {
-            self.follow_leader_epoch(changed);
         }
         gone
     }

@@ -3,13 +3,13 @@
 //! goes on waiting for the client's next fetch when another core had enough first (`asked.rs`).
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
-use foldhash::HashMap;
 use reactor::host;
 use storage::disk::LocalFuture;
 
@@ -55,7 +55,7 @@ type Part = (usize, u64);
 #[derive(Default)]
 pub(crate) struct Waiting {
     next: Cell<u64>,
-    parts: RefCell<HashMap<Part, Promise<()>>>,
+    parts: RefCell<BTreeMap<Part, Promise<()>>>,
 }
 
 impl Waiting {
@@ -180,7 +180,7 @@ impl Shard {
             match self.partition(read.id) {
                 Ok(partition) => {
                     let end = found.end_for(&read.ask).max(read.seen);
-                    growing.push(partition.grown_past(end, read.ask.committed));
+                    growing.push(partition.grown_past(end, read.ask.reader()));
                 }
                 // Gone meanwhile: the fetch has something to say.
                 Err(_) => return true,
@@ -238,7 +238,7 @@ const SHARE_MIN: usize = 1 << 20;
 
 /// Whether a part has something to answer: an error, or records enough, of which some are new.
 fn is_enough(reads: &[Read], found: &[Found], bytes_min: usize) -> bool {
-    let says_more = |found: &Found| found.error.is_err() || found.diverging.is_some();
+    let says_more = |found: &Found| found.error.is_err() || found.diverging.is_some() || found.preferred >= 0;
     if found.iter().any(says_more) {
         return true;
     }

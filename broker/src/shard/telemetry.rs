@@ -1,7 +1,6 @@
 //! Clients that push their metrics. Each lives on the core that its instance id says, for it may come by any.
 
 use std::rc::Rc;
-use std::sync::mpsc;
 
 use cluster::client_metrics::{self, Subscription, Wanted};
 use cluster::metadata::{Image, Overrides, ResourceKind};
@@ -14,7 +13,8 @@ use storage::disk::LocalFuture;
 use super::Shard;
 use super::connections::Caller;
 use crate::metrics::Snapshot;
-use crate::telemetry::{self, Pushed};
+use crate::promise::aside;
+use crate::telemetry;
 
 impl Shard {
     /// What a client shall push.
@@ -47,7 +47,7 @@ impl Shard {
                     Err(refused) => refused,
                     Ok(()) if push.metrics.is_empty() => ErrorCode::NONE,
                     Ok(()) => {
-                        let read = read_aside(push, client.id, bytes_max).await;
+                        let read = aside(move || telemetry::read(&push, &client.id, bytes_max)).await;
                         shard.telemetry.borrow_mut().take_in(client.instance_id, read)
                     }
                 }
@@ -87,18 +87,6 @@ impl Shard {
         };
         self.telemetry.borrow_mut().subscribe(all.filter_map(read).collect());
     }
-}
-
-/// On a helper thread.
-async fn read_aside(
-    push: PushTelemetryRequest,
-    client_id: String,
-    bytes_max: usize,
-) -> Result<Pushed, ErrorCode> {
-    let (said, heard) = mpsc::channel();
-    let read = move || said.send(telemetry::read(&push, &client_id, bytes_max)).expect("its other end waits");
-    host().offload(Box::new(read)).await;
-    heard.try_recv().expect("the work has ended")
 }
 
 pub(super) fn now_ms() -> u64 {

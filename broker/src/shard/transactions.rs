@@ -1,5 +1,6 @@
 //! Transactions: each lives where its partition of `__transaction_state` does, and has markers written where its records are.
 
+use std::collections::BTreeMap;
 use std::future::ready;
 use std::rc::Rc;
 use std::time::Duration;
@@ -79,10 +80,14 @@ async fn tell_partitions(
     }
 }
 
+/// A marker for partitions that another broker leads.
+type Elsewhere = (Marker, Vec<(String, i32)>);
+
 /// What partitions of each are still to be told.
 async fn tell_once(shard: &Rc<Shard>, id: PartitionId, due: &[Markers]) -> Vec<Partitions> {
     let coordinator_epoch = shard.partition(id).map_or(0, |partition| partition.leader_epoch.get());
     let (mut works, mut places) = (Vec::new(), Vec::new());
+    let mut elsewhere: BTreeMap<(usize, i32), Elsewhere> = BTreeMap::new();
     for (at, markers) in due.iter().enumerate() {
         let marker = Marker {
             producer: markers.ended.producer,
@@ -92,10 +97,15 @@ async fn tell_once(shard: &Rc<Shard>, id: PartitionId, due: &[Markers]) -> Vec<P
         };
         for (topic, indexes) in &markers.partitions {
             for &index in indexes {
-                if let Ok(partition) = shard.partition_id(topic, index) {
-                    works.push((partition, marker));
-                    places.push((at, topic, index));
+                let Ok(partition) = shard.partition_id(topic, index) else { continue };
+                if let Some(broker) = shard.led_elsewhere(partition) {
+                    let (_, partitions) =
+                        elsewhere.entry((at, broker)).or_insert_with(|| (marker, Vec::new()));
+                    partitions.push((topic.to_string(), index));
+                    continue;
                 }
+                works.push((partition, marker));
+                places.push((at, topic, index));
             }
         }
     }
@@ -104,6 +114,13 @@ async fn tell_once(shard: &Rc<Shard>, id: PartitionId, due: &[Markers]) -> Vec<P
     for ((at, topic, index), _) in places.into_iter().zip(told).filter(|(_, told)| told.is_err_and(may_pass))
     {
         left[at].entry(topic.clone()).or_default().insert(index);
+    }
+    for ((at, broker), (marker, partitions)) in elsewhere {
+        for (topic, index, error) in shard.end_elsewhere(broker, marker, partitions).await {
+            if may_pass(error) {
+                left[at].entry(topic.into()).or_default().insert(index);
+            }
+        }
     }
     left
 }

@@ -37,14 +37,19 @@ const ATTEMPTS: usize = 5;
 
 impl Broker {
     pub(crate) fn start(name: &str) -> Self {
-        Self::start_on(Folder::new(name))
+        Self::start_with(Folder::new(name), &[])
     }
 
     /// With the data that is there already.
     pub(crate) fn start_on(folder: Folder) -> Self {
+        Self::start_with(folder, &[])
+    }
+
+    /// With settings, as KEY=VALUE.
+    pub(crate) fn start_with(folder: Folder, settings: &[&str]) -> Self {
         for _ in 0..ATTEMPTS {
             let address = free_address();
-            if let Some((process, stdout)) = spawn(&folder, &address) {
+            if let Some((process, stdout)) = spawn(&folder, &address, settings) {
                 return Self { process, _stdout: stdout, address, folder };
             }
             let log = folder.log();
@@ -93,10 +98,11 @@ impl Drop for Broker {
 }
 
 /// None if it ended before it listened.
-fn spawn(folder: &Folder, address: &str) -> Option<(Child, BufReader<ChildStdout>)> {
+fn spawn(folder: &Folder, address: &str, settings: &[&str]) -> Option<(Child, BufReader<ChildStdout>)> {
     let mut process = millstream()
         .args(["start", "--dev", "--shards", "2", "--listen", address, "--data-dir"])
         .arg(folder.data())
+        .args(settings.iter().flat_map(|setting| ["--set", setting]))
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(fs::File::create(folder.path().join("log")).unwrap())

@@ -3,7 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "real sockets")]
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
 use protocol::api_key::ApiKey;
@@ -21,6 +21,7 @@ use protocol::primitives::Reader;
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
+use rustix::net::{self, AddressFamily, SocketType};
 
 /// Time for an answer that must come.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -54,6 +55,14 @@ impl Wire {
         Ok(Self { stream, correlation_id: 0 })
     }
 
+    /// From another of this machine's own addresses.
+    pub(crate) fn connect_from(host: Ipv4Addr, address: SocketAddr) -> Self {
+        let socket = net::socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
+        net::bind(&socket, &SocketAddr::from((host, 0))).expect("an address of the loopback");
+        net::connect(&socket, &address).expect("the broker accepts connections");
+        Self { stream: TcpStream::from(socket), correlation_id: 0 }
+    }
+
     /// Bytes as they are.
     pub(crate) fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.stream.write_all(bytes)
@@ -74,7 +83,7 @@ impl Wire {
 
     /// Goes away in the rudest way: what is under way is lost, and the broker hears so when it writes.
     pub(crate) fn reset(self) {
-        rustix::net::sockopt::set_socket_linger(&self.stream, Some(Duration::ZERO)).expect("an open socket");
+        net::sockopt::set_socket_linger(&self.stream, Some(Duration::ZERO)).expect("an open socket");
     }
 
     pub(crate) fn set_write_patience(&self, patience: Duration) {

@@ -1,4 +1,4 @@
-//! AlterClientQuotas: how much users, client ids and addresses may have. Kept for whoever enforces it.
+//! AlterClientQuotas: how much users, client ids and addresses may have.
 
 use core::net::IpAddr;
 use std::collections::BTreeMap;
@@ -14,17 +14,18 @@ use super::{Controller, RECORDS_MAX, Refused, TOO_MANY_RECORDS};
 use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
 use crate::metadata::security::QuotaEntity;
+use crate::quota::{CONNECTION_CREATION_RATE, QuotaType};
 
 /// What a quota limits, and the largest value that Kafka's type for it holds; `None` if it may be a fraction.
 type Key = (&'static str, Option<f64>);
 
 const OF_USERS_AND_CLIENTS: &[Key] = &[
-    ("consumer_byte_rate", Some(i64::MAX as f64)),
-    ("producer_byte_rate", Some(i64::MAX as f64)),
-    ("request_percentage", None),
-    ("controller_mutation_rate", None),
+    (QuotaType::Fetch.key(), Some(i64::MAX as f64)),
+    (QuotaType::Produce.key(), Some(i64::MAX as f64)),
+    (QuotaType::Request.key(), None),
+    (QuotaType::ControllerMutation.key(), None),
 ];
-const OF_ADDRESSES: &[Key] = &[("connection_creation_rate", Some(i32::MAX as f64))];
+const OF_ADDRESSES: &[Key] = &[(CONNECTION_CREATION_RATE, Some(i32::MAX as f64))];
 
 impl Controller {
     pub fn alter_client_quotas(

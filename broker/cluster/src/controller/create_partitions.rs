@@ -10,6 +10,7 @@ use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use super::{Controller, RECORDS_MAX, Refused, Spread, TOO_MANY_RECORDS};
 use crate::machine::Decision;
 use crate::metadata::{MetadataRecord, Topic};
+use crate::quota::Mutations;
 
 /// Topics that are to grow, some of which may be refused.
 #[derive(Clone, Debug)]
@@ -23,6 +24,7 @@ impl Controller {
     pub fn create_partitions(
         &self,
         command: &CreatePartitions,
+        mutations: &mut Mutations,
     ) -> Decision<MetadataRecord, CreatePartitionsResponse> {
         let CreatePartitions { request, random } = command;
         if request.timeout_ms <= 0 {
@@ -45,15 +47,15 @@ impl Controller {
             }
             let room = RECORDS_MAX - records.len();
             let grown = self.grow(topic, room, random.wrapping_add(at as u64), &mut spread);
-            results.push(result(&topic.name, grown.map(|new| records.extend(new))));
+            let afforded =
+                grown.and_then(|new| mutations.take(new.len()).map(|()| new).map_err(Refused::plain));
+            results.push(result(&topic.name, afforded.map(|new| records.extend(new))));
         }
         if request.validate_only {
             records.clear();
         }
-        Decision {
-            records,
-            reply: CreatePartitionsResponse { results, ..CreatePartitionsResponse::default() },
-        }
+        let throttle_time_ms = mutations.throttle_time_ms();
+        Decision { records, reply: CreatePartitionsResponse { throttle_time_ms, results } }
     }
 
     fn grow(

@@ -15,6 +15,7 @@ use super::{Controller, RECORDS_MAX, Refused, Spread, TOO_MANY_RECORDS, invalid_
 use crate::machine::Decision;
 use crate::metadata::features::ELIGIBLE_LEADER_REPLICAS;
 use crate::metadata::{Layers, MetadataRecord, Overrides, ResourceKind};
+use crate::quota::Mutations;
 use crate::setting::Value;
 use crate::topic_settings::{self, TOPIC_SETTINGS};
 
@@ -52,7 +53,11 @@ impl CreateTopics {
 }
 
 impl Controller {
-    pub fn create_topics(&self, command: &CreateTopics) -> Decision<MetadataRecord, CreateTopicsResponse> {
+    pub fn create_topics(
+        &self,
+        command: &CreateTopics,
+        mutations: &mut Mutations,
+    ) -> Decision<MetadataRecord, CreateTopicsResponse> {
         let CreateTopics { request, topic_ids, random } = command;
         assert!(topic_ids.len() >= request.topics.len(), "an id for each topic");
         // Kafka: a deadline that has passed is one before anything is looked at.
@@ -68,7 +73,13 @@ impl Controller {
         let mut topics = Vec::with_capacity(request.topics.len());
         let mut spread = Spread::new(&self.image);
         for (at, topic) in once {
-            match self.create_topic(topic, topic_ids[at], random.wrapping_add(at as u64), &mut spread) {
+            let created =
+                self.create_topic(topic, topic_ids[at], random.wrapping_add(at as u64), &mut spread);
+            let afforded = created.and_then(|created| {
+                let partitions = created.result.num_partitions as usize;
+                mutations.take(partitions).map(|()| created).map_err(Refused::plain)
+            });
+            match afforded {
                 Ok(created) => {
                     records.extend(created.records);
                     topics.push(created.result);
@@ -83,7 +94,8 @@ impl Controller {
         if request.validate_only {
             records.clear();
         }
-        Decision { records, reply: CreateTopicsResponse { topics, ..CreateTopicsResponse::default() } }
+        let throttle_time_ms = mutations.throttle_time_ms();
+        Decision { records, reply: CreateTopicsResponse { throttle_time_ms, topics } }
     }
 
     fn partitions_asked_for(&self, topics: &[(usize, &CreatableTopic)]) -> i64 {

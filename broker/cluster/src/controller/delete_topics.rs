@@ -11,6 +11,7 @@ use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, RemoveTopicR
 use super::{Controller, Refused};
 use crate::machine::Decision;
 use crate::metadata::{MetadataRecord, Topic};
+use crate::quota::Mutations;
 
 /// Topics to delete, some of which may be refused.
 #[derive(Clone, Debug)]
@@ -21,7 +22,11 @@ pub struct DeleteTopics {
 }
 
 impl Controller {
-    pub fn delete_topics(&self, command: &DeleteTopics) -> Decision<MetadataRecord, DeleteTopicsResponse> {
+    pub fn delete_topics(
+        &self,
+        command: &DeleteTopics,
+        mutations: &mut Mutations,
+    ) -> Decision<MetadataRecord, DeleteTopicsResponse> {
         let wanted = wanted(&command.request);
         let all = |code: ErrorCode| {
             let responses = wanted.iter().map(|it| refusal(it, Refused::plain(code))).collect();
@@ -42,7 +47,14 @@ impl Controller {
         let mut answered = BTreeSet::new();
         let odd = Odd::of(&wanted, |name| self.image.topics.by_name(name).map(|topic| topic.id));
         for state in &wanted {
-            match self.delete(state, &odd) {
+            let verdict = match self.delete(state, &odd) {
+                Verdict::Delete(topic) => match mutations.take(topic.partitions().len()) {
+                    Ok(()) => Verdict::Delete(topic),
+                    Err(code) => Verdict::Refuse(named(topic), Refused::plain(code)),
+                },
+                refused => refused,
+            };
+            match verdict {
                 Verdict::Delete(topic) => {
                     records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id: topic.id }));
                     let name = Some(topic.name.to_string());
@@ -60,7 +72,8 @@ impl Controller {
                 }
             }
         }
-        Decision { records, reply: DeleteTopicsResponse { responses, ..DeleteTopicsResponse::default() } }
+        let throttle_time_ms = mutations.throttle_time_ms();
+        Decision { records, reply: DeleteTopicsResponse { throttle_time_ms, responses } }
     }
 
     fn delete(&self, state: &DeleteTopicState, odd: &Odd) -> Verdict<'_> {
@@ -135,8 +148,12 @@ fn is_set(state: &DeleteTopicState) -> bool {
     state.name.is_some() || !state.topic_id.is_zero()
 }
 
+fn named(topic: &Topic) -> DeleteTopicState {
+    DeleteTopicState { name: Some(topic.name.to_string()), topic_id: topic.id }
+}
+
 fn by_both(topic: &Topic) -> Verdict<'_> {
-    let state = DeleteTopicState { name: Some(topic.name.to_string()), topic_id: topic.id };
+    let state = named(topic);
     let message = "The provided topic name maps to an ID that was already supplied.";
     Verdict::Refuse(state, Refused::new(ErrorCode::INVALID_REQUEST, message))
 }

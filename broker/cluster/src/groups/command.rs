@@ -1,5 +1,7 @@
 //! What the groups of a partition can be asked, and what they answer.
 
+use std::sync::Arc;
+
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
@@ -9,6 +11,7 @@ use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use protocol::messages::*;
 
+use crate::access::Principal;
 use crate::machine::{ProducerEpoch, Ticket};
 
 /// Who asks, as a group remembers its members.
@@ -18,6 +21,8 @@ pub struct Client {
     pub id: String,
     /// Its address as Kafka writes it: `/10.0.0.1`.
     pub host: String,
+    /// Whose rights count. No log remembers it.
+    pub principal: Arc<Principal>,
 }
 
 /// A request that is answered once, perhaps later.

@@ -1,5 +1,9 @@
 //! What groups are run by: the broker's settings, and what a group may have of its own.
 
+use core::net::IpAddr;
+
+use super::Client;
+use crate::access::{Asker, Authorizer, Operation, Resource};
 use crate::live_settings::ASSIGNMENT_INTERVAL_MS;
 use crate::metadata::{Image, Overrides, ResourceKind};
 
@@ -29,6 +33,8 @@ pub struct GroupSettings {
     /// offset.metadata.max.bytes; Kafka compares it with characters
     pub offset_metadata_max: i32,
     pub consumer_bounds: Bounds,
+    /// None: every client may see every topic.
+    pub authorizer: Option<Authorizer>,
 }
 
 /// Between these a group may choose for itself: group.consumer.{min,max}.*
@@ -85,6 +91,15 @@ impl GroupSettings {
         }
     }
 
+    /// Whether a client may know that there is a topic.
+    pub(super) fn may_see(&self, client: &Client, topic: &str, image: &Image) -> bool {
+        let Some(authorizer) = &self.authorizer else { return true };
+        let Ok(address) = client.host.trim_start_matches('/').parse::<IpAddr>() else { return false };
+        let asker = Asker { principal: &client.principal, address: address.to_canonical() };
+        let acls = &image.security.acls;
+        authorizer.decide(acls, asker, Operation::Describe, Resource::topic(topic)).allows()
+    }
+
     /// How long a group waits between two assignments: as [`Self::consumer_times`], but the broker's may change while it
     /// runs.
     pub fn assignment_interval_ms(&self, group: &str, image: &Image) -> i32 {
@@ -128,16 +143,48 @@ impl Default for GroupSettings {
                 heartbeat_interval_ms: (5_000, 15_000),
                 session_timeout_ms: (45_000, 60_000),
             },
+            authorizer: None,
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use protocol::messages::ConfigRecord;
+    use protocol::messages::{AccessControlEntryRecord, ConfigRecord};
 
     use super::*;
+    use crate::access::Principal;
     use crate::metadata::MetadataRecord;
+
+    #[test]
+    fn a_client_sees_what_it_may_describe() {
+        let mut image = Image::new("c");
+        let acl = AccessControlEntryRecord {
+            resource_type: 2,
+            resource_name: "orders".to_owned(),
+            pattern_type: 3,
+            principal: "User:a".to_owned(),
+            host: "10.0.0.1".to_owned(),
+            operation: 3,
+            permission_type: 3,
+            ..AccessControlEntryRecord::default()
+        };
+        image.apply(&MetadataRecord::AccessControlEntry(acl), 0).unwrap();
+        let client = |user: &str, host: &str| Client {
+            host: host.to_owned(),
+            principal: Principal::user(user).into(),
+            ..Client::default()
+        };
+        let open = GroupSettings::default();
+        assert!(open.may_see(&client("b", ""), "users", &image));
+        let settings = GroupSettings { authorizer: Some(Authorizer::default()), ..GroupSettings::default() };
+        assert!(settings.may_see(&client("a", "/10.0.0.1"), "orders", &image));
+        for (user, host, topic) in
+            [("b", "/10.0.0.1", "orders"), ("a", "/10.0.0.2", "orders"), ("a", "/10.0.0.1", "users")]
+        {
+            assert!(!settings.may_see(&client(user, host), topic, &image), "{user} {host} {topic}");
+        }
+    }
 
     #[test]
     fn wait_between_assignments_is_the_nearest_that_was_said() {

@@ -166,6 +166,16 @@ impl SecurityProtocol {
         self as i16
     }
 
+    /// With TLS.
+    pub const fn is_encrypted(self) -> bool {
+        matches!(self, Self::Ssl | Self::SaslSsl)
+    }
+
+    /// Whoever comes has to log in by SASL.
+    pub const fn wants_login(self) -> bool {
+        matches!(self, Self::SaslPlaintext | Self::SaslSsl)
+    }
+
     pub fn from_code(code: i16) -> Option<Self> {
         Self::ALL.into_iter().find(|protocol| protocol.code() == code)
     }

@@ -20,6 +20,8 @@ const MIGRATION_SINCE: i16 = 8;
 pub(crate) const DIRECTORIES_SINCE: i16 = 17;
 /// Replicas that left the in-sync set with everything acknowledged: 4.0-IV1.
 pub(crate) const ELIGIBLE_LEADERS_SINCE: i16 = 23;
+/// ACLs for networks: 4.4-IV1.
+pub(crate) const NETWORKS_SINCE: i16 = 32;
 /// A controller's registration can be taken back: 4.4-IV2.
 pub(crate) const CONTROLLERS_GO_SINCE: i16 = 33;
 /// Directories that take no new replicas: 4.3-IV0.

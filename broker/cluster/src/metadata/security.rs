@@ -1,18 +1,16 @@
-//! Who may do what, who is who, and how much of it. Kept as it was written: nothing asks for it yet.
+//! Who may do what, who is who, and how much of it.
 
 use std::collections::BTreeMap;
 
-use protocol::ids::Uuid;
 use protocol::messages::client_quota_record::EntityData;
-use protocol::messages::{
-    AccessControlEntryRecord, ClientQuotaRecord, DelegationTokenRecord, UserScramCredentialRecord,
-};
+use protocol::messages::{ClientQuotaRecord, DelegationTokenRecord, UserScramCredentialRecord};
 
 use super::record::MetadataRecord;
+use crate::access::Acls;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Security {
-    pub acls: BTreeMap<Uuid, AccessControlEntryRecord>,
+    pub acls: Acls,
     /// By user and mechanism.
     pub scram: BTreeMap<(String, i8), UserScramCredentialRecord>,
     /// By token id.
@@ -31,10 +29,10 @@ impl Security {
         let gone = |found: bool| if found { Ok(()) } else { Err(format!("nothing to remove: {record:?}")) };
         match record {
             R::AccessControlEntry(it) => {
-                self.acls.insert(it.id, it.clone());
+                self.acls.insert(it.clone());
                 Ok(())
             }
-            R::RemoveAccessControlEntry(it) => gone(self.acls.remove(&it.id).is_some()),
+            R::RemoveAccessControlEntry(it) => gone(self.acls.remove(it.id)),
             R::UserScramCredential(it) => {
                 self.scram.insert((it.name.clone(), it.mechanism), it.clone());
                 Ok(())
@@ -91,7 +89,7 @@ impl Security {
     }
 
     pub(super) fn other_records(&self) -> impl Iterator<Item = MetadataRecord> {
-        let acls = self.acls.values().cloned().map(MetadataRecord::AccessControlEntry);
+        let acls = self.acls.iter().cloned().map(MetadataRecord::AccessControlEntry);
         let scram = self.scram.values().cloned().map(MetadataRecord::UserScramCredential);
         acls.chain(scram).chain(self.tokens.values().cloned().map(MetadataRecord::DelegationToken))
     }

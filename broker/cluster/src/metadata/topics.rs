@@ -146,7 +146,7 @@ impl Partition {
         Some(self.directories.get(at).copied().unwrap_or(directory::MIGRATING))
     }
 
-    fn from_record(record: &PartitionRecord) -> Self {
+    pub(crate) fn from_record(record: &PartitionRecord) -> Self {
         let mut partition = Self {
             index: record.partition_id,
             leader: record.leader,

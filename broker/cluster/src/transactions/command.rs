@@ -115,6 +115,7 @@ impl Command {
         match self {
             Self::InitProducerId(_, it) => Some(&it.id),
             Self::AddPartitions(_, it) => Some(&it.id),
+            Self::EndTxn(_, it) => Some(&it.id),
             _ => None,
         }
     }
@@ -123,6 +124,7 @@ impl Command {
         match self {
             Self::InitProducerId(ticket, _) => draft.answer(*ticket, Reply::InitProducerId(Err(error))),
             Self::AddPartitions(ticket, _) => draft.answer(*ticket, Reply::AddPartitions(error)),
+            Self::EndTxn(ticket, _) => draft.answer(*ticket, Reply::EndTxn(Err(error))),
             other => unreachable!("nobody waits with {other:?}"),
         }
     }

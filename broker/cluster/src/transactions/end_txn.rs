@@ -6,15 +6,18 @@ use super::transaction::{Transaction, TransactionState, is_exhausted};
 use super::{ClientVersion, Draft, EndTxn, Name, Reply, Transactions};
 
 impl Transactions {
+    /// `None`: it has to wait for the end of the transaction before.
     pub(super) fn end_txn(&mut self, request: &EndTxn, draft: &mut Draft) -> Option<Reply> {
         let Some((id, now)) = self.ids.get_key_value(&*request.id) else {
             return Some(Reply::EndTxn(Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING)));
         };
         let (id, now) = (id.clone(), now.clone());
-        Some(match request.client_version {
-            ClientVersion::KeepsEpoch => self.end_in_epoch(&id, now, request, draft),
-            ClientVersion::RaisesEpoch => self.end_with_epoch(&id, now, request, draft),
-        })
+        match request.client_version {
+            ClientVersion::KeepsEpoch => Some(self.end_in_epoch(&id, now, request, draft)),
+            // The next transaction is given up before it had a partition.
+            ClientVersion::RaisesEpoch if now.is_decided() && now.following() == request.producer => None,
+            ClientVersion::RaisesEpoch => Some(self.end_with_epoch(&id, now, request, draft)),
+        }
     }
 
     /// Of a client whose epoch stays. Its retry cannot be told from the end of its next transaction.
@@ -47,13 +50,14 @@ impl Transactions {
         // The client had no answer, and asks once more with the epoch that it had then.
         let is_retry =
             now.producer_id == producer.producer_id && now.epoch.checked_sub(1) == Some(producer.epoch);
-        let is_retry_of_last_epoch = now.previous_producer_id == producer.producer_id
+        let is_over = !matches!(now.state, TransactionState::Ongoing | TransactionState::Empty);
+        let is_retry_of_last_epoch = is_over
+            && now.previous_producer_id == producer.producer_id
             && is_exhausted(producer.epoch)
             && now.epoch == 0;
         if now.producer_id != producer.producer_id && !is_retry_of_last_epoch {
             return Reply::EndTxn(Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING));
         }
-        let is_over = !matches!(now.state, TransactionState::Ongoing | TransactionState::Empty);
         if is_over && (is_retry || is_retry_of_last_epoch) {
             return Reply::EndTxn(match now.is_commit() == request.is_commit {
                 true => Ok(now.following()),
@@ -81,6 +85,7 @@ impl Transactions {
             started_ms: if is_open { now.started_ms } else { draft.now.wall.0 },
             ..now
         };
+        self.remember(id, producer.epoch);
         let following = decided.following();
         // Nobody has to be told of a transaction without records.
         let next = if is_open { decided } else { decided.completed() };

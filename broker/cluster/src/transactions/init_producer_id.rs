@@ -37,10 +37,10 @@ impl Transactions {
         }
     }
 
-    /// The producer of an open transaction is shut out. Nobody is told this epoch.
+    /// The producer of an open transaction is shut out. It is told this epoch if it says who it was before another one comes.
     pub(super) fn abort(&mut self, id: &Name, now: Transaction, draft: &mut Draft) {
         let epoch = now.epoch.saturating_add(1);
-        self.last_epochs.remove(id);
+        self.remember(id, now.epoch);
         self.write(id, Transaction { epoch, state: TransactionState::PrepareAbort, ..now }, draft);
     }
 
@@ -93,7 +93,7 @@ impl Transactions {
         Reply::InitProducerId(Ok(producer))
     }
 
-    fn remember(&mut self, id: &Name, last_epoch: i16) {
+    pub(super) fn remember(&mut self, id: &Name, last_epoch: i16) {
         match last_epoch {
             -1 => _ = self.last_epochs.remove(id),
             last_epoch => _ = self.last_epochs.insert(id.clone(), last_epoch),

@@ -13,6 +13,7 @@
 //! describe-group NAME                       start SETTING=VALUE ... (with these in its file)
 //! elect preferred|unclean [TOPIC-N ..]      features[?] NAME=LEVEL[@TYPE] ..      unregister[-controller] NODE
 //! quota[?] KIND=NAME[,KIND=NAME] KEY=VALUE -KEY .. | ..      scram +USER:MECHANISM:ITERATIONS -USER:MECHANISM ..
+//! token NOW OWNER REQUESTER RENEWER ..     renew NOW MADE-AT BY FOR-MS     forget-tokens NOW
 //! ```
 //! `?` is "validate only". A first word `timeout=N` sets the timeout of the request.
 
@@ -27,6 +28,7 @@ use cluster::metadata::configs::DescribedSynonym;
 use cluster::metadata::features::{FEATURES, METADATA_VERSION, level_record};
 use cluster::metadata::topics::{NO_LEADER_CHANGE, directory};
 use cluster::metadata::{MetadataRecord, Overrides, ResourceKind, Source, bootstrap};
+use cluster::quota::Mutations;
 use protocol::ids::Uuid;
 use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use protocol::messages::alter_partition_reassignments_response::ReassignablePartitionResponse;
@@ -114,7 +116,7 @@ impl ClusterUnderTest {
             return Vec::new();
         }
         let (command, shown_names) = self.parse(line);
-        let decision = self.controller.decide(command);
+        let decision = self.controller.decide(command, &mut Mutations::unlimited());
         let mut lines: Vec<String> =
             decision.records.iter().map(|record| self.shown(record, &shown_names)).collect();
         self.append(&decision.records);
@@ -284,7 +286,9 @@ impl ClusterUnderTest {
         let topics = vec![topic(line)];
         let request = CreateTopicsRequest { topics, timeout_ms: 1, validate_only: true };
         let topic_ids = vec![self.fresh_id()];
-        let decision = self.controller.create_topics(&CreateTopics { request, topic_ids, random: 1 });
+        let decision = self
+            .controller
+            .create_topics(&CreateTopics { request, topic_ids, random: 1 }, &mut Mutations::unlimited());
         let created = &decision.reply.topics[0];
         let interesting = created.configs.iter().flatten().filter(|config| config.config_source != 5);
         let mut lines = vec![format!("{} settings", created.configs.as_ref().map_or(0, Vec::len))];
@@ -593,7 +597,7 @@ fn shortened(text: &str) -> String {
     if text.len() <= 300 { text.to_owned() } else { format!("{}... ({} bytes)", &text[..60], text.len()) }
 }
 
-/// Quotas and passwords.
+/// Quotas, passwords, rights and tokens.
 fn of_users(record: &MetadataRecord) -> String {
     match record {
         MetadataRecord::ClientQuota(it) => {
@@ -602,6 +606,17 @@ fn of_users(record: &MetadataRecord) -> String {
             let change = if it.remove { "removed".to_owned() } else { it.value.to_string() };
             format!("+ quota {entity} {} {change}", it.key)
         }
+        MetadataRecord::AccessControlEntry(it) => format!(
+            "+ acl {} {} type={} pattern={} operation={} permission={} {}",
+            it.resource_name,
+            it.principal,
+            it.resource_type,
+            it.pattern_type,
+            it.operation,
+            it.permission_type,
+            it.host
+        ),
+        MetadataRecord::RemoveAccessControlEntry(_) => "+ remove-acl".to_owned(),
         MetadataRecord::UserScramCredential(it) => format!(
             "+ scram {} {} iterations={} stored={:02x?} server={:02x?}",
             it.name,
@@ -613,6 +628,17 @@ fn of_users(record: &MetadataRecord) -> String {
         MetadataRecord::RemoveUserScramCredential(it) => {
             format!("+ remove-scram {} {}", it.name, it.mechanism)
         }
+        MetadataRecord::DelegationToken(it) => format!(
+            "+ token {} of={} for={} renewers={:?} from {} until {} at most {}",
+            it.token_id,
+            it.owner,
+            it.requester,
+            it.renewers,
+            it.issue_timestamp,
+            it.expiration_timestamp,
+            it.max_timestamp
+        ),
+        MetadataRecord::RemoveDelegationToken(it) => format!("+ remove-token {}", it.token_id),
         other => panic!("scripts do not know {other:?}"),
     }
 }

@@ -295,7 +295,7 @@ impl GroupsUnderTest {
         self.tickets += 1;
         let ticket = Ticket(self.tickets);
         self.asked.insert(ticket, (who.to_owned(), version));
-        let client = Client { id: who.to_owned(), host: "/h".to_owned() };
+        let client = Client { id: who.to_owned(), host: "/h".to_owned(), ..Client::default() };
         Asked { ticket, version, client, fresh_id: Uuid::ZERO, request }
     }
 

@@ -1,5 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
+use cluster::quota::{Holder, QuotaType};
 use storage::log::Flushed;
 
 use super::*;
@@ -145,6 +146,9 @@ fn the_text_is_open_metrics_to_the_letter() {
     let committed =
         |partition| Committed { group: "a \"g\"".into(), topic: "t".into(), partition, offset: 7 };
     with_groups.groups.committed = vec![committed(0), committed(1)];
+    let holder = Holder { user: "alice".into(), client_id: "".into() };
+    let waited = Throttled { times: 3, time_ms: 1500 };
+    with_groups.quotas.add(QuotaType::Produce, Some(&holder), waited);
     let ends = Ends::from([(("t".into(), 0), 10)]);
     let families = parse(&text(&[Some(busy()), None, Some(with_groups)], &ends));
     assert!(families.values().all(|family| family.help && !family.samples.is_empty()), "{families:?}");
@@ -169,6 +173,9 @@ fn the_text_is_open_metrics_to_the_letter() {
     assert_eq!(of("millstream_durable_seconds", "_sum", &[core]), 0.000_123_456);
     assert_eq!(families["millstream_flush_seconds"].unit.as_deref(), Some("seconds"));
     assert_eq!(of("millstream_groups", "", &[("core", "2"), ("type", "consumer"), ("state", "Stable")]), 3.0);
+    let of_alice = [("core", "2"), ("quota", "Produce"), ("user", "alice"), ("client_id", "")];
+    assert_eq!(of("millstream_throttled_seconds", "_total", &of_alice), 1.5);
+    assert_eq!(of("millstream_throttled_requests", "_total", &of_alice), 3.0);
     let place = [("group", "a \\\"g\\\""), ("topic", "t"), ("partition", "0")];
     assert_eq!(of("millstream_group_lag", "", &place), 3.0);
     assert_eq!(of("millstream_group_committed_offset", "", &place), 7.0);

@@ -202,13 +202,15 @@ impl Findings {
         }
         let security = &image.security;
         for (count, what) in [
-            (security.acls.len(), "ACLs are kept and not enforced, so whoever can connect may do everything"),
+            (
+                security.acls.len(),
+                "ACLs hold where `authorizer.class.name` is set; without it whoever can connect may do everything",
+            ),
             (
                 security.scram.len(),
                 "SCRAM logins are kept, and cannot be used without listeners with SASL, which there are not yet",
             ),
             (security.tokens.len(), "delegation tokens are kept, and cannot be used"),
-            (security.quotas.len(), "quotas are kept and not enforced"),
         ] {
             if count > 0 {
                 self.notes.push(format!("{what}: {count}"));

@@ -13,18 +13,23 @@ use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, Message};
 use protocol::primitives::Reader;
 
 use super::error::ClientError;
+use super::login::Login;
+use super::security::{Security, Stream};
 
 const CLIENT_ID: &str = "millstream";
 /// A fetch asks for far less; this is what is believed at most.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 pub(crate) struct Connection {
-    address: String,
-    stream: BufReader<TcpStream>,
+    pub(super) address: String,
+    stream: BufReader<Stream>,
     timeout: Duration,
     /// Lowest and highest version, by API.
-    served: BTreeMap<i16, (i16, i16)>,
+    pub(super) served: BTreeMap<i16, (i16, i16)>,
     correlation_id: i32,
+    /// Requests whose answers are not read yet.
+    unanswered: usize,
+    pub(super) login: Option<Login>,
 }
 
 /// A request whose answer is still to be read. Answers come in the order of the requests.
@@ -37,13 +42,18 @@ pub(crate) struct Pending {
 
 impl Connection {
     /// Connects and learns which versions the broker serves.
-    pub(crate) fn open(address: &str, timeout: Duration) -> Result<Self, ClientError> {
+    pub(crate) fn open(address: &str, timeout: Duration, security: &Security) -> Result<Self, ClientError> {
         let unreachable = |source| ClientError::Unreachable { address: address.to_owned(), source };
         let stream = connect(address, timeout).map_err(unreachable)?;
+        let stream = security.over(stream, address).map_err(unreachable)?;
         let served = BTreeMap::new();
         let stream = BufReader::with_capacity(64 << 10, stream);
-        let mut connection = Self { address: address.to_owned(), stream, timeout, served, correlation_id: 0 };
+        let login = security.login.clone().map(Login::new);
+        let address = address.to_owned();
+        let mut connection =
+            Self { address, stream, timeout, served, correlation_id: 0, unanswered: 0, login };
         connection.negotiate()?;
+        connection.log_in()?;
         Ok(connection)
     }
 
@@ -80,7 +90,11 @@ impl Connection {
             (version >= ours.0.max(lowest)).then_some(version)
         });
         let unserved = || ClientError::Unserved { address: self.address.clone(), api: api.name() };
-        self.write(api, version.ok_or_else(unserved)?, request)
+        let version = version.ok_or_else(unserved)?;
+        if self.unanswered == 0 && self.login.as_ref().is_some_and(Login::is_due) {
+            self.log_in()?;
+        }
+        self.write(api, version, request)
     }
 
     pub(crate) fn receive<A: Message>(&mut self, pending: &Pending) -> Result<A, ClientError> {
@@ -88,17 +102,24 @@ impl Connection {
         self.decode(pending, &answer)
     }
 
-    fn write<Q: Message>(&mut self, api: ApiKey, version: i16, request: &Q) -> Result<Pending, ClientError> {
+    pub(super) fn write<Q: Message>(
+        &mut self,
+        api: ApiKey,
+        version: i16,
+        request: &Q,
+    ) -> Result<Pending, ClientError> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
         let correlation_id = self.correlation_id;
         let head = RequestHead { key: api, version, correlation_id, client_id: Some(Cow::from(CLIENT_ID)) };
         let frame = head.frame(request).map_err(|error| self.malformed(api, &error))?;
         self.stream.get_mut().write_all(&frame).map_err(|error| self.lost(error))?;
+        self.unanswered += 1;
         Ok(Pending { api, version, correlation_id })
     }
 
     /// The body of the answer.
     fn read(&mut self, pending: &Pending) -> Result<Vec<u8>, ClientError> {
+        self.unanswered = self.unanswered.saturating_sub(1);
         let mut prefix = [0; frame::LENGTH_BYTES];
         self.stream.read_exact(&mut prefix).map_err(|error| self.lost(error))?;
         let bytes = frame::frame_len(prefix, ANSWER_BYTES_MAX)

@@ -19,6 +19,8 @@ pub(crate) enum ClientError {
     Unserved { address: String, api: &'static str },
     #[error("{address}, {api}: {why}")]
     Malformed { address: String, api: &'static str, why: String },
+    #[error("{path}: {why}")]
+    Properties { path: String, why: String },
     #[error("there is no topic {0}")]
     NoSuchTopic(String),
     #[error("{what}: {code}{}", .message.as_ref().map(|text| format!(": {text}")).unwrap_or_default())]
@@ -46,7 +48,10 @@ impl ClientError {
         match self {
             Self::Unreachable { .. } | Self::Lost { .. } | Self::Silent { .. } => true,
             Self::Refused { code, .. } => code.is_retriable(),
-            Self::Unserved { .. } | Self::Malformed { .. } | Self::NoSuchTopic(_) => false,
+            Self::Unserved { .. }
+            | Self::Malformed { .. }
+            | Self::Properties { .. }
+            | Self::NoSuchTopic(_) => false,
         }
     }
 
@@ -67,7 +72,7 @@ impl From<ClientError> for Failure {
             ),
             ClientError::Lost { .. } => (
                 Self::unreachable(text),
-                "check that this is a Kafka listener without TLS and passwords, and the broker's log"
+                "does the listener want TLS or a login? --command-config FILE has them; the broker's log says more"
                     .to_owned(),
             ),
             ClientError::Silent { .. } => (
@@ -84,6 +89,7 @@ impl From<ClientError> for Failure {
                 Some(next) => (Self::failed(text), next.to_owned()),
                 None => return Self::failed(text),
             },
+            ClientError::Properties { .. } => return Self::usage(text),
             ClientError::Unserved { .. } | ClientError::Malformed { .. } => return Self::failed(text),
         };
         failure.next(next)

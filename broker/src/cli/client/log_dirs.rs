@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+use protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, DescribeLogDirsRequest, DescribeLogDirsResponse,
 };
 
+use super::cluster::Place;
 use super::{Client, ClientError, To};
 
 /// A partition, and whether its move begins.
@@ -21,12 +23,32 @@ impl Client {
         let nodes: Vec<i32> = self.brokers.keys().copied().collect();
         let mut described = Vec::new();
         for node in nodes {
-            let request = DescribeLogDirsRequest { topics: None };
-            let answer: DescribeLogDirsResponse = self.ask(To::Node(node), &request, i16::MAX)?;
-            ClientError::check(answer.error_code, None, || format!("data directories of node {node}"))?;
-            described.push((node, answer.results));
+            described.push((node, self.log_dirs_of(node, None)?));
         }
         Ok(described)
+    }
+
+    /// Those of one broker, with all partitions or the named ones.
+    pub(crate) fn log_dirs_of(
+        &mut self,
+        node: i32,
+        places: Option<&[Place]>,
+    ) -> Result<Vec<DescribeLogDirsResult>, ClientError> {
+        let named = places.map(|places| {
+            let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+            for (topic, index) in places {
+                topics.entry(topic).or_default().push(*index);
+            }
+            let topic = |(topic, partitions): (&str, _)| DescribableLogDirTopic {
+                topic: topic.to_owned(),
+                partitions,
+            };
+            topics.into_iter().map(topic).collect()
+        });
+        let request = DescribeLogDirsRequest { topics: named };
+        let answer: DescribeLogDirsResponse = self.ask(To::Node(node), &request, i16::MAX)?;
+        ClientError::check(answer.error_code, None, || format!("data directories of node {node}"))?;
+        Ok(answer.results)
     }
 
     /// Has a node move partitions to one of its directories.

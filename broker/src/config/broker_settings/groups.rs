@@ -6,7 +6,7 @@ use super::*;
 pub(super) const SETTINGS: &[BrokerSetting] = &[
     row("offsets.topic.num.partitions", Int, Text("50"), AtLeast(1), High, ReadOnly, Honoured,
         "Partitions of the topic that keeps groups and their offsets."),
-    row("offsets.topic.replication.factor", Short, Text("3"), AtLeast(1), High, ReadOnly, Accepted(ONE_REPLICA),
+    row("offsets.topic.replication.factor", Short, Text("3"), AtLeast(1), High, ReadOnly, Honoured,
         "Replicas of the topic that keeps groups and their offsets; 1 on a single node."),
     row("offsets.topic.segment.bytes", Int, Text("104857600"), AtLeast(1), High, ReadOnly, Honoured,
         "Segment size of the topic that keeps groups and their offsets."),
@@ -16,7 +16,7 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "How long offsets are kept after their group became empty."),
     row("offsets.retention.check.interval.ms", Long, Text("600000"), AtLeast(1), High, ReadOnly, Honoured,
         "How often offsets are looked at for some that may go."),
-    row("offsets.commit.timeout.ms", Int, Text("5000"), AtLeast(1), High, ReadOnly, NotYet,
+    row("offsets.commit.timeout.ms", Int, Text("5000"), AtLeast(1), High, ReadOnly, Honoured,
         "How long a commit waits for its replicas."),
     row("offsets.load.buffer.size", Int, Text("5242880"), AtLeast(1), High, ReadOnly, Accepted(DIRECT),
         "Buffer for reading groups at a start."),

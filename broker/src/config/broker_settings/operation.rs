@@ -18,6 +18,6 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "How often those plug-ins report."),
     row("telemetry.max.bytes", Int, Text("1048576"), AtLeast(1), Low, ReadOnly, Honoured,
         "Most bytes of metrics that a client may push at a time."),
-    row("config.providers", List, Text(""), Elements { may_be_empty: true }, Low, ClusterWide, NotYet,
+    row("config.providers", List, Text(""), Elements { may_be_empty: true }, Low, ClusterWide, Honoured,
         "Plug-ins that fetch settings from elsewhere."),
 ];

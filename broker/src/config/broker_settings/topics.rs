@@ -6,7 +6,7 @@ use super::*;
 pub(super) const SETTINGS: &[BrokerSetting] = &[
     row("num.partitions", Int, Text("1"), AtLeast(1), Medium, ReadOnly, Honoured,
         "Partitions of a new topic whose creator does not say."),
-    row("default.replication.factor", Int, Text("1"), Any, Medium, ReadOnly, Accepted(ONE_REPLICA),
+    row("default.replication.factor", Int, Text("1"), Any, Medium, ReadOnly, Accepted(EMBEDDED),
         "Replicas of a new topic whose creator does not say."),
     row("auto.create.topics.enable", Boolean, Text("true"), Any, High, ReadOnly, Honoured,
         "Whether asking for a topic that does not exist creates it."),

@@ -6,9 +6,9 @@ use super::*;
 pub(super) const SETTINGS: &[BrokerSetting] = &[
     row("transaction.state.log.num.partitions", Int, Text("50"), AtLeast(1), High, ReadOnly, Honoured,
         "Partitions of the topic that keeps transactions."),
-    row("transaction.state.log.replication.factor", Short, Text("3"), AtLeast(1), High, ReadOnly, Accepted(ONE_REPLICA),
+    row("transaction.state.log.replication.factor", Short, Text("3"), AtLeast(1), High, ReadOnly, Honoured,
         "Replicas of the topic that keeps transactions; 1 on a single node."),
-    row("transaction.state.log.min.isr", Int, Text("2"), AtLeast(1), High, ReadOnly, Accepted(ONE_REPLICA),
+    row("transaction.state.log.min.isr", Int, Text("2"), AtLeast(1), High, ReadOnly, Honoured,
         "min.insync.replicas of the topic that keeps transactions; 1 on a single node."),
     row("transaction.state.log.segment.bytes", Int, Text("104857600"), AtLeast(1), High, ReadOnly, Honoured,
         "Segment size of the topic that keeps transactions."),

@@ -13,6 +13,7 @@ fn load(content: &[u8], set: &[&str]) -> Result<Config, String> {
         command_line: &command_line,
         cpus: 2,
         host_name: "here",
+        read: |_| Err("there are no files".to_owned()),
     };
     Config::load(&sources).map_err(|error| error.to_string())
 }
@@ -59,10 +60,6 @@ fn file_is_read_however_it_was_saved() {
 #[test]
 fn what_the_file_protects_is_not_given_away() {
     for (line, off) in [
-        (
-            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            "authorizer.class.name=",
-        ),
         ("create.topic.policy.class.name=com.example.Policy", "create.topic.policy.class.name="),
         ("remote.log.storage.system.enable=true", "remote.log.storage.system.enable=false"),
     ] {
@@ -74,26 +71,37 @@ fn what_the_file_protects_is_not_given_away() {
         );
         load(line.as_bytes(), &[off]).unwrap();
     }
-    taken("authorizer.class.name=x\nsuper.users=User:admin;User:ANONYMOUS");
-    assert!(
-        refused("authorizer.class.name=x\nsuper.users=User:admin\nallow.everyone.if.no.acl.found=true")
-            .contains("rights")
-    );
-    let secure = "ssl.keystore.location=/k\nsasl.enabled.mechanisms=PLAIN\nlistener.name.ssl.ssl.client.auth=required\n";
-    assert!(
-        refused(&format!("{secure}listeners=SSL://:9093"))
-            .ends_with("listener SSL: SSL is not supported yet")
-    );
-    let config = taken(&format!(
-        "{secure}listeners=PLAINTEXT://:9092,SSL://:9093\nadvertised.listeners=PLAINTEXT://a:1,SSL://a:2"
-    ));
+    assert!(refused("authorizer.class.name=com.example.Rules").contains("plug-in"));
+    let standard = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:admin";
+    let config = taken(&format!("{standard}\nallow.everyone.if.no.acl.found=true"));
+    assert!(config.authorizer.unwrap().allow_everyone_if_no_acl_found);
+    let listeners = "listeners=PLAINTEXT://:9092,SSL://:9093\nadvertised.listeners=PLAINTEXT://a:1,SSL://a:2";
+    let config = taken(&format!("ssl.keystore.location=/k\n{listeners}"));
+    assert_eq!((config.listeners.len(), config.warnings.len()), (2, 0));
+    let config = taken(&format!("ssl.truststore.location=/k\n{listeners}"));
     assert_eq!(config.listeners.len(), 1);
-    assert_eq!(config.warnings, ["listener SSL is not opened: SSL is not supported yet"]);
+    assert_eq!(config.warnings, ["listener SSL is not opened: it has no key: set `ssl.keystore.location`"]);
+    let config = taken(
+        "listeners=PLAINTEXT://:9092,SASL_PLAINTEXT://:9093\nadvertised.listeners=PLAINTEXT://a:1,SASL_PLAINTEXT://a:2",
+    );
+    assert_eq!((config.listeners.len(), config.sasl.len(), config.warnings.len()), (1, 0, 1));
+    assert!(
+        config.warnings[0].starts_with("listener SASL_PLAINTEXT is not opened: GSSAPI"),
+        "{:?}",
+        config.warnings
+    );
+    assert!(
+        refused("listeners=SASL_PLAINTEXT://:9093")
+            .starts_with("server.properties:1:11: listener SASL_PLAINTEXT: GSSAPI")
+    );
+    assert!(refused("listeners=SSL://:9093").ends_with("it has no key: set `ssl.keystore.location`"));
 }
 
 #[test]
-fn cluster_of_several_and_one_with_zookeeper_are_refused_with_a_remedy() {
-    assert!(refused(BROKER_ALONE).contains("both broker and controller"));
+fn a_member_of_a_cluster_is_taken_and_one_with_zookeeper_refused_with_a_remedy() {
+    let config = taken(BROKER_ALONE);
+    assert_eq!(config.membership.unwrap().controllers[0].to_string(), "localhost:9093");
+    assert_eq!(config.warnings, [""; 0]);
     let said = refused(ZOOKEEPER);
     assert!(said.starts_with("server.properties:6:1: ") && said.contains("KRaft"), "{said}");
     let config = load(ZOOKEEPER.as_bytes(), &["process.roles=broker,controller"]).unwrap();
@@ -119,8 +127,6 @@ fn the_rest_is_passed_over_and_told() {
     assert_eq!((config.log_dirs.len(), config.offsets_topic.replication_factor), (2, 1));
     assert!(config.http.is_some());
     assert!(refused("num.partitions=many").starts_with("server.properties:1:16: Invalid value many"));
-    let provided = "config.providers=env\nssl.key.password=${env:X}\nlog.dirs=${env:DIRS}";
-    assert!(refused(provided).starts_with("server.properties:3:10: values from `config.providers`"));
     assert!(
         refused("log.dirs=\"/a\"").starts_with("server.properties:1:10: quotation marks belong to the value")
     );

@@ -5,6 +5,7 @@
 //! if it asks for the same: no message is needed to call them off, and none to ask again.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
@@ -30,7 +31,7 @@ pub(crate) struct LeftWaiting {
 #[derive(Default)]
 struct Left {
     /// By core.
-    parts: HashMap<usize, AskedPart>,
+    parts: BTreeMap<usize, AskedPart>,
     at_ns: u64,
 }
 
@@ -38,7 +39,7 @@ struct Left {
 const LEFT_MAX: Duration = Duration::from_secs(1);
 
 impl LeftWaiting {
-    pub(super) fn take(&self) -> HashMap<usize, AskedPart> {
+    pub(super) fn take(&self) -> BTreeMap<usize, AskedPart> {
         self.left.take().parts
     }
 
@@ -163,8 +164,8 @@ impl AskedPart {
 
     fn hear(&mut self, found: &[Found]) {
         for (read, found) in self.reads.iter().zip(found) {
-            // Epochs that diverge are for that core to find.
-            if found.error.is_err() || read.ask.last_fetched_epoch >= 0 {
+            // Epochs that diverge are for that core to find, and how far a follower is.
+            if found.error.is_err() || read.ask.last_fetched_epoch >= 0 || read.ask.follower.is_some() {
                 self.heard.remove(&read.id);
             } else {
                 let Found { high_watermark, last_stable_offset, log_start_offset, .. } = *found;
@@ -212,8 +213,14 @@ mod tests {
     use super::*;
 
     fn read(index: i32, offset: i64) -> Read {
-        let ask =
-            Ask { offset, leader_epoch: 0, last_fetched_epoch: -1, as_follower: false, committed: true };
+        let ask = Ask {
+            offset,
+            leader_epoch: 0,
+            last_fetched_epoch: -1,
+            follower: None,
+            committed: true,
+            near: -1,
+        };
         Read { id: PartitionId { topic: Uuid([1; 16]), index }, ask, bytes_max: Some(1 << 20), seen: -1 }
     }
 

@@ -82,7 +82,7 @@ impl Member {
         let protocols = Protocols([(protocol.into(), it.subscription.clone())].into());
         Self {
             instance: it.group_instance_id.as_deref().map(Into::into),
-            client: Client { id: it.client_id.clone(), host: it.client_host.clone() },
+            client: Client { id: it.client_id.clone(), host: it.client_host.clone(), ..Client::default() },
             rebalance_timeout_ms,
             session_timeout_ms: it.session_timeout,
             assignment: it.assignment.clone(),

@@ -67,7 +67,8 @@ impl ConsumerGroup {
         let metadata = said(asked, &subscription, &old);
         let mut member = Member { metadata: metadata.into(), ..old.clone().into_owned() };
         let has_other_topics = self.record_metadata(&old, &member, turn);
-        let is_new = has_other_topics | (self.change_pattern(&old, &member, turn)? != Change::None);
+        let is_new =
+            has_other_topics | (self.change_pattern((&old, &member), &asked.client, turn)? != Change::None);
         let epoch = self.next_epoch(is_new, (&old, &member), turn);
         let owns = owned(&subscription, &turn.image.topics);
         let way = |target_epoch, target| Way {

@@ -89,7 +89,7 @@ fn beat(
     let metadata = said(request, &asked.client, &old);
     let mut member = Member { metadata, ..old.clone().into_owned() };
     let has_other_topics = group.record_metadata(&old, &member, turn);
-    let pattern = group.change_pattern(&old, &member, turn)?;
+    let pattern = group.change_pattern((&old, &member), &asked.client, turn)?;
     let has_subscription_changed = has_other_topics || pattern != Change::None;
     let has_other_assignor = old.metadata.server_assignor != member.metadata.server_assignor;
     let is_new_epoch = has_other_topics || has_other_assignor || pattern == Change::Resolved;

@@ -7,6 +7,7 @@ use protocol::error_code::ErrorCode;
 
 use super::member::Member;
 use super::{ConsumerGroup, Refusal, records};
+use crate::groups::Client;
 use crate::groups::subscription::TopicPattern;
 use crate::groups::timers::Timer;
 use crate::groups::turn::Turn;
@@ -28,8 +29,8 @@ impl ConsumerGroup {
     /// A member changes from `old` to `new`.
     pub(super) fn change_pattern(
         &self,
-        old: &Member,
-        new: &Member,
+        (old, new): (&Member, &Member),
+        client: &Client,
         turn: &mut Turn<'_>,
     ) -> Result<Change, Refusal> {
         let mut change = Change::None;
@@ -50,12 +51,18 @@ impl ConsumerGroup {
             }
         }
         if is_unknown || !self.patterns.is_empty() {
-            self.plan_lookup(is_unknown, (old, new), turn);
+            self.plan_lookup(is_unknown, (old, new), client, turn);
         }
         Ok(change)
     }
 
-    fn plan_lookup(&self, is_unknown: bool, (old, new): (&Member, &Member), turn: &mut Turn<'_>) {
+    fn plan_lookup(
+        &self,
+        is_unknown: bool,
+        (old, new): (&Member, &Member),
+        client: &Client,
+        turn: &mut Turn<'_>,
+    ) {
         if turn.watch.is_resolving(&self.id) {
             return;
         }
@@ -71,7 +78,7 @@ impl ConsumerGroup {
             || patterns.len() != self.resolved.len()
             || version < turn.watch.topics_changed(turn.image)
             || !(0..=i64::from(turn.settings.consumer_regex_refresh_interval_ms)).contains(&since_ms);
-        if is_due && !patterns.is_empty() && turn.watch.plan_resolving(&self.id) {
+        if is_due && !patterns.is_empty() && turn.watch.plan_resolving(&self.id, client) {
             turn.timers.push(turn.now, Timer::Resolve(self.id.clone()));
         }
     }
@@ -85,9 +92,9 @@ impl ConsumerGroup {
         patterns
     }
 
-    /// Looks up what the members' patterns stand for.
+    /// Looks up what the members' patterns stand for. Kafka: for all of them the topics that the one may see whose heartbeat led to it.
     pub(in crate::groups) fn resolve_patterns(&self, turn: &mut Turn<'_>) {
-        turn.watch.resolves(&self.id);
+        let client = turn.watch.resolves(&self.id).unwrap_or_default();
         let (version, timestamp) = (turn.image.offset, turn.wall.0);
         let mut lost = Vec::new();
         let mut gained: Vec<String> = Vec::new();
@@ -95,8 +102,10 @@ impl ConsumerGroup {
         for pattern in self.patterns.keys() {
             // It was valid when it came, and once more when it was read from the log by another version perhaps.
             let parsed = TopicPattern::parse(pattern);
-            let topics: Vec<String> = parsed
-                .map_or(Vec::new(), |parsed| parsed.topics(&turn.image.topics).map(str::to_owned).collect());
+            let may_see = |topic: &&str| turn.settings.may_see(&client, topic, turn.image);
+            let topics: Vec<String> = parsed.map_or(Vec::new(), |parsed| {
+                parsed.topics(&turn.image.topics).filter(may_see).map(str::to_owned).collect()
+            });
             let known = self.resolved.get(pattern).map_or(&[][..], |resolved| &resolved.topics);
             if known != topics {
                 is_new = true;

@@ -1,7 +1,8 @@
 //! What is in no log of the consumer groups: for whom they wait how long, and what they looked up.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use crate::groups::Client;
 use crate::groups::timers::{Alarm, Timer, Timers};
 use crate::groups::turn::Name;
 use crate::machine::{Timestamp, Uptime};
@@ -23,8 +24,8 @@ pub(in crate::groups) enum Wait {
 #[derive(Debug, Default)]
 pub(in crate::groups) struct Watch {
     members: BTreeMap<Name, BTreeMap<Name, Alarms>>,
-    /// Groups whose patterns are about to be looked up.
-    resolving: BTreeSet<Name>,
+    /// Groups whose patterns are about to be looked up, each with the client that led to it.
+    resolving: BTreeMap<Name, Client>,
     topics: TopicsSeen,
     hashes: Hashes,
 }
@@ -124,16 +125,16 @@ impl Watch {
     }
 
     /// False if that was already planned.
-    pub(super) fn plan_resolving(&mut self, group: &Name) -> bool {
-        self.resolving.insert(group.clone())
+    pub(super) fn plan_resolving(&mut self, group: &Name, client: &Client) -> bool {
+        self.resolving.insert(group.clone(), client.clone()).is_none()
     }
 
     pub(super) fn is_resolving(&self, group: &str) -> bool {
-        self.resolving.contains(group)
+        self.resolving.contains_key(group)
     }
 
-    pub(super) fn resolves(&mut self, group: &str) {
-        self.resolving.remove(group);
+    pub(super) fn resolves(&mut self, group: &str) -> Option<Client> {
+        self.resolving.remove(group)
     }
 
     /// As of which image there are the topics that there are now.

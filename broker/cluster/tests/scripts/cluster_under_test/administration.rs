@@ -1,15 +1,26 @@
 //! Commands and answers of those who run a cluster: features, elections, quotas, passwords.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use bytes::Bytes;
-use cluster::controller::{Command, Reply, UpdateFeatures};
+use cluster::access::{Operation, PatternType, PermissionType, ResourceType};
+use cluster::controller::{
+    Command, CreateAcls, CreateDelegationToken, RenewDelegationToken, Reply, UpdateFeatures,
+};
+use protocol::ids::Uuid;
 use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
+use protocol::messages::create_acls_request::AclCreation;
+use protocol::messages::create_acls_response::AclCreationResult;
+use protocol::messages::delete_acls_request::DeleteAclsFilter;
+use protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::messages::{
-    AlterClientQuotasRequest, AlterUserScramCredentialsRequest, ElectLeadersRequest, UpdateFeaturesRequest,
+    AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest, DeleteAclsRequest,
+    ElectLeadersRequest, UpdateFeaturesRequest,
 };
 
 /// `None`: no such verb.
@@ -28,8 +39,71 @@ pub(super) fn parse(verb: &str, words: &[&str], validate_only: bool) -> Option<C
             Command::AlterClientQuotas(AlterClientQuotasRequest { entries, validate_only })
         }
         "scram" => scram(words),
+        "allow" | "deny" => create_acls(verb, words),
+        "delete-acls" => {
+            let filters = words.join(" ").split(" | ").map(acl_filter).collect();
+            Command::DeleteAcls(DeleteAclsRequest { filters })
+        }
+        "token" => create_token(words),
+        "renew" => renew_token(words),
+        "forget-tokens" => Command::RemoveExpiredTokens(words[0].parse().unwrap()),
         _ => return None,
     })
+}
+
+/// `allow User:a READ TOPIC:LITERAL:t HOST | ...`; `count=N` makes as many of names that differ. What has no number is unknown.
+fn create_acls(verb: &str, words: &[&str]) -> Command {
+    let mut creations = Vec::new();
+    for text in words.join(" ").split(" | ") {
+        let words: Vec<&str> = text.split(' ').collect();
+        let [principal, operation, resource, host, ref more @ ..] = words[..] else { panic!("{text}") };
+        let resource: Vec<&str> = resource.splitn(3, ':').collect();
+        let one = AclCreation {
+            resource_type: code(ResourceType::ALL, ResourceType::name, ResourceType::code, resource[0]),
+            resource_name: resource[2].to_owned(),
+            resource_pattern_type: code(PatternType::ALL, PatternType::name, PatternType::code, resource[1]),
+            principal: principal.to_owned(),
+            host: host.to_owned(),
+            operation: code(Operation::ALL, Operation::name, Operation::code, operation),
+            permission_type: if verb == "allow" { PermissionType::Allow } else { PermissionType::Deny }
+                .code(),
+        };
+        match more.first().and_then(|word| word.strip_prefix("count=")) {
+            None => creations.push(one),
+            Some(count) => creations.extend((0..count.parse().unwrap()).map(|at: usize| AclCreation {
+                resource_name: format!("{}{at}", one.resource_name),
+                ..one.clone()
+            })),
+        }
+    }
+    let ids = (1..=creations.len()).map(|at| Uuid::from_u64_pair(fresh(), at as u64)).collect();
+    Command::CreateAcls(CreateAcls { request: CreateAclsRequest { creations }, ids })
+}
+
+/// Other ones in each command.
+fn fresh() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(1);
+    NEXT.fetch_add(1, Ordering::Relaxed)
+}
+
+/// What has no such name is unknown.
+fn code<T: Copy>(all: &[T], name: fn(T) -> &'static str, code: fn(T) -> i8, word: &str) -> i8 {
+    all.iter().find(|it| name(**it) == word).map_or(99, |it| code(*it))
+}
+
+/// `principal=User:a name=t type=3 pattern=2`; what is not said may be anything.
+fn acl_filter(text: &str) -> DeleteAclsFilter {
+    let said = |key: &str| text.split(' ').find_map(|word| word.strip_prefix(key)).map(str::to_owned);
+    let code = |key| said(key).map_or(1, |code| code.parse().unwrap());
+    DeleteAclsFilter {
+        resource_type_filter: code("type="),
+        resource_name_filter: said("name="),
+        pattern_type_filter: code("pattern="),
+        principal_filter: said("principal="),
+        host_filter: said("host="),
+        operation: code("operation="),
+        permission_type: code("permission="),
+    }
 }
 
 fn elect(words: &[&str]) -> Command {
@@ -92,6 +166,28 @@ fn scram(words: &[&str]) -> Command {
     Command::AlterUserScramCredentials(request)
 }
 
+/// The id is that of the second.
+fn create_token(words: &[&str]) -> Command {
+    let principal = |word: &&str| word.parse().unwrap();
+    let now_ms = words[0].parse().unwrap();
+    Command::CreateDelegationToken(CreateDelegationToken {
+        owner: principal(&words[1]),
+        requester: principal(&words[2]),
+        renewers: words[3..].iter().map(principal).collect(),
+        id: Uuid::from_u64_pair(0, now_ms as u64),
+        now_ms,
+        max_lifetime_ms: 1000,
+        lifetime_ms: 100,
+    })
+}
+
+fn renew_token(words: &[&str]) -> Command {
+    let [now_ms, made_ms, lifetime_ms] = [0, 1, 3].map(|at| words[at].parse::<i64>().unwrap());
+    let id = Uuid::from_u64_pair(0, made_ms as u64).to_string();
+    let by = words[2].parse().unwrap();
+    Command::RenewDelegationToken(RenewDelegationToken { id, by, now_ms, lifetime_ms })
+}
+
 /// One line for each part of an answer; `None` if it is another one's.
 pub(super) fn answers(reply: &Reply) -> Option<Vec<String>> {
     let line = super::line;
@@ -125,6 +221,28 @@ pub(super) fn answers(reply: &Reply) -> Option<Vec<String>> {
         Reply::AlterUserScramCredentials(it) => {
             it.results.iter().map(|it| line(&it.user, it.error_code, it.error_message.as_deref())).collect()
         }
+        Reply::CreateAcls(it) => {
+            let result = |it: &AclCreationResult| match it.error_code {
+                0 => "ok".to_owned(),
+                code => line("refused", code, it.error_message.as_deref()),
+            };
+            let mut results: Vec<String> = it.results.iter().map(result).collect();
+            results.dedup();
+            results
+        }
+        Reply::DeleteAcls(it) => {
+            let result = |it: &DeleteAclsFilterResult| match it.error_code {
+                0 => format!("{} deleted", it.matching_acls.len()),
+                code => line("refused", code, it.error_message.as_deref()),
+            };
+            it.filter_results.iter().map(result).collect()
+        }
+        Reply::CreateDelegationToken(Ok(it)) => vec![format!("made {}", it.token_id)],
+        Reply::RenewDelegationToken(Ok(until_ms)) => vec![format!("until {until_ms}")],
+        Reply::CreateDelegationToken(Err(refused)) | Reply::RenewDelegationToken(Err(refused)) => {
+            vec![line("refused", refused.code.0, refused.message.as_deref())]
+        }
+        Reply::RemoveExpiredTokens => Vec::new(),
         _ => return None,
     })
 }

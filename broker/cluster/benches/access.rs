@@ -1,0 +1,87 @@
+//! `cargo bench -p cluster --bench access`: how long it takes to decide whether somebody may do something, among 100,000 ACLs.
+#![allow(clippy::disallowed_methods, reason = "a measurement takes time")]
+
+use core::net::IpAddr;
+use std::time::Instant;
+
+use cluster::access::{Acls, Asker, Authorizer, Operation, Principal, Resource};
+use protocol::ids::Uuid;
+use protocol::messages::AccessControlEntryRecord;
+
+const COUNT: usize = 100_000;
+/// Clients ask for the same things again and again.
+const QUESTIONS: usize = 1000;
+const ROUNDS: usize = 200;
+const TOPIC: i8 = 2;
+const LITERAL: i8 = 3;
+const PREFIXED: i8 = 4;
+const READ: i8 = 3;
+const ALLOW: i8 = 3;
+
+/// How the ACLs lie: user, topic, pattern and host of each.
+type Spread = fn(usize) -> (String, String, i8, String);
+
+fn name(at: usize) -> String {
+    format!("team-{}.orders-{at}", at % 97)
+}
+
+fn host(at: usize) -> String {
+    format!("10.{}.{}.{}", at >> 16, at >> 8 & 255, at & 255)
+}
+
+const SPREADS: [(&str, Spread); 5] = [
+    ("each on a topic of its own", |at| (format!("u{}", at % 1000), name(at), LITERAL, "*".to_owned())),
+    ("all on one topic", |at| (format!("u{at}"), "orders".to_owned(), LITERAL, "*".to_owned())),
+    ("all of one user", |at| ("u".to_owned(), name(at), LITERAL, "*".to_owned())),
+    ("all of one user, on prefixes", |at| ("u".to_owned(), name(at), PREFIXED, "*".to_owned())),
+    ("all of one user on one topic", |at| ("u".to_owned(), "orders".to_owned(), LITERAL, host(at))),
+];
+
+fn main() {
+    for (kind, spread) in SPREADS {
+        let acl = |at| {
+            let (user, resource_name, pattern_type, host) = spread(at);
+            AccessControlEntryRecord {
+                id: Uuid::from_u64_pair(0, at as u64),
+                resource_type: TOPIC,
+                resource_name,
+                pattern_type,
+                principal: format!("User:{user}"),
+                host,
+                operation: READ,
+                permission_type: ALLOW,
+            }
+        };
+        let acls: Acls = (0..COUNT).map(acl).collect();
+        // Not in the order in which they were put there.
+        let questions: Vec<(Principal, String, IpAddr)> = (0..QUESTIONS)
+            .map(|at| {
+                let at = at * 7919 % COUNT;
+                let (user, topic, ..) = spread(at);
+                (Principal::user(user), topic, host(at).parse().expect("an address"))
+            })
+            .collect();
+        for allow_everyone_if_no_acl_found in [false, true] {
+            let authorizer = Authorizer { allow_everyone_if_no_acl_found, ..Authorizer::default() };
+            for (wants, allowed) in [(Operation::Read, QUESTIONS), (Operation::Write, 0)] {
+                let is_allowed = |(principal, topic, address): &&(Principal, String, IpAddr)| {
+                    let asker = Asker { principal, address: *address };
+                    authorizer.decide(&acls, asker, wants, Resource::topic(topic)).allows()
+                };
+                let round = |_| {
+                    let began = Instant::now();
+                    assert_eq!(questions.iter().filter(is_allowed).count(), allowed);
+                    began.elapsed().as_nanos() as usize / QUESTIONS
+                };
+                let mut each_ns: Vec<usize> = (0..ROUNDS).map(round).collect();
+                let first = each_ns[0];
+                each_ns.sort_unstable();
+                let verdict = if allowed > 0 { "allowed" } else { "denied" };
+                let median = each_ns[ROUNDS / 2];
+                println!(
+                    "{kind}: {verdict} in {median} ns, {first} ns at first (allow everyone else: {allow_everyone_if_no_acl_found})"
+                );
+            }
+        }
+    }
+}

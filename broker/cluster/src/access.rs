@@ -1,0 +1,22 @@
+//! Who asks, and what they may do.
+
+mod acls;
+mod authorizer;
+mod certificate_names;
+mod filter;
+mod kerberos_names;
+mod patterns;
+mod principal;
+mod rules;
+mod words;
+
+pub use acls::Acls;
+pub use authorizer::{Asker, Authorizer, Rule};
+pub use certificate_names::CertificateNames;
+pub use filter::AclFilter;
+pub use kerberos_names::KerberosNames;
+pub use principal::Principal;
+pub use rules::Network;
+pub use words::{
+    ANY, CLUSTER_NAME, MATCH, Operation, PatternType, PermissionType, Resource, ResourceType, WILDCARD,
+};

@@ -1,0 +1,79 @@
+//! Which ACLs somebody asks for.
+
+use protocol::messages::AccessControlEntryRecord;
+use protocol::messages::DescribeAclsRequest;
+use protocol::messages::delete_acls_request::DeleteAclsFilter;
+
+use super::words::{ANY, MATCH, Operation, PatternType, PermissionType, ResourceType, WILDCARD};
+
+/// What an ACL has to be. Texts that are not there, and `ANY`, hold for all; `MATCH` takes whatever is about the resource of that
+/// name.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AclFilter(DeleteAclsFilter);
+
+impl AclFilter {
+    pub fn is_known(&self) -> bool {
+        self.has_known_pattern() && self.has_known_entry()
+    }
+
+    /// Kafka judges what it is about apart from the rest.
+    pub fn has_known_pattern(&self) -> bool {
+        let is_pattern = matches!(self.0.pattern_type_filter, ANY | MATCH)
+            || PatternType::from_code(self.0.pattern_type_filter).is_some();
+        is_pattern
+            && (self.0.resource_type_filter == ANY
+                || ResourceType::from_code(self.0.resource_type_filter).is_some())
+    }
+
+    pub fn has_known_entry(&self) -> bool {
+        (self.0.operation == ANY || Operation::from_code(self.0.operation).is_some())
+            && (self.0.permission_type == ANY || PermissionType::from_code(self.0.permission_type).is_some())
+    }
+
+    pub fn takes(&self, acl: &AccessControlEntryRecord) -> bool {
+        let is = |wanted: i8, it: i8| wanted == ANY || wanted == it;
+        let is_text = |wanted: &Option<String>, it: &str| wanted.as_deref().is_none_or(|wanted| wanted == it);
+        is(self.0.resource_type_filter, acl.resource_type)
+            && is(self.0.operation, acl.operation)
+            && is(self.0.permission_type, acl.permission_type)
+            && is_text(&self.0.principal_filter, &acl.principal)
+            && is_text(&self.0.host_filter, &acl.host)
+            && self.takes_pattern(acl)
+    }
+
+    fn takes_pattern(&self, acl: &AccessControlEntryRecord) -> bool {
+        let name = &*acl.resource_name;
+        let (wanted, kind) =
+            (self.0.resource_name_filter.as_deref(), PatternType::from_code(acl.pattern_type));
+        match (self.0.pattern_type_filter, wanted) {
+            (ANY | MATCH, None) => true,
+            (ANY, Some(wanted)) => wanted == name,
+            (MATCH, Some(wanted)) => match kind {
+                Some(PatternType::Literal) => name == wanted || name == WILDCARD,
+                Some(PatternType::Prefixed) => wanted.starts_with(name),
+                None => false,
+            },
+            (exact, wanted) => exact == acl.pattern_type && wanted.is_none_or(|wanted| wanted == name),
+        }
+    }
+}
+
+impl From<DescribeAclsRequest> for AclFilter {
+    fn from(asked: DescribeAclsRequest) -> Self {
+        Self(DeleteAclsFilter {
+            resource_type_filter: asked.resource_type_filter,
+            resource_name_filter: asked.resource_name_filter,
+            pattern_type_filter: asked.pattern_type_filter,
+            principal_filter: asked.principal_filter,
+            host_filter: asked.host_filter,
+            operation: asked.operation,
+            permission_type: asked.permission_type,
+        })
+    }
+}
+
+impl From<DeleteAclsFilter> for AclFilter {
+    fn from(asked: DeleteAclsFilter) -> Self {
+        Self(asked)
+    }
+}

@@ -1,0 +1,151 @@
+//! What one principal may do with what fits one pattern, from which hosts.
+
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use protocol::ids::Uuid;
+
+use super::patterns::Content;
+use super::words::{Operation, PermissionType, WILDCARD};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Rules {
+    /// Most are.
+    from_anywhere: Vec<Rule>,
+    from: BTreeMap<Network, Vec<Rule>>,
+}
+
+/// One ACL, as far as it is not known by where it lies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Rule {
+    pub(super) id: Uuid,
+    pub(super) operation: Operation,
+    pub(super) permission: PermissionType,
+}
+
+/// An address, or all that begin with the same bits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Network {
+    bits: u8,
+    address: IpAddr,
+}
+
+/// Where a rule holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Host {
+    Any,
+    Network(Network),
+}
+
+impl Rules {
+    /// Those that hold for who comes from an address.
+    pub(super) fn visit(&self, address: IpAddr, mut see: impl FnMut(&Rule)) {
+        self.from_anywhere.iter().for_each(&mut see);
+        let mut lengths = self.from.range::<Network, _>(..);
+        // One look for each length that there is, however many networks have it.
+        while let Some((&Network { bits, .. }, _)) = lengths.next() {
+            if let Some(rules) = Network::of(address, bits).and_then(|network| self.from.get(&network)) {
+                rules.iter().for_each(&mut see);
+            }
+            let last = Network { bits, address: IpAddr::V6(Ipv6Addr::from_bits(u128::MAX)) };
+            lengths = self.from.range((Bound::Excluded(last), Bound::Unbounded));
+        }
+    }
+
+    pub(super) fn at(&self, host: Host) -> &[Rule] {
+        match host {
+            Host::Any => &self.from_anywhere,
+            Host::Network(network) => self.from.get(&network).map_or(&[], |rules| rules),
+        }
+    }
+
+    pub(super) fn add(&mut self, host: Host, rule: Rule) {
+        match host {
+            Host::Any => self.from_anywhere.push(rule),
+            Host::Network(network) => self.from.entry(network).or_default().push(rule),
+        }
+    }
+
+    pub(super) fn remove(&mut self, host: Host, id: Uuid) {
+        match host {
+            Host::Any => self.from_anywhere.retain(|rule| rule.id != id),
+            Host::Network(network) => {
+                let Some(rules) = self.from.get_mut(&network) else { return };
+                rules.retain(|rule| rule.id != id);
+                if rules.is_empty() {
+                    self.from.remove(&network);
+                }
+            }
+        }
+    }
+}
+
+impl Content for Rules {
+    fn is_empty(&self) -> bool {
+        self.from_anywhere.is_empty() && self.from.is_empty()
+    }
+}
+
+impl Host {
+    /// `None`: no address has this name. Kafka asks nobody for addresses, so such a rule never holds.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        match text {
+            WILDCARD => Some(Self::Any),
+            text if text.contains('/') => Network::parse(text).ok().map(Self::Network),
+            text => {
+                let address = text.parse::<IpAddr>().ok()?;
+                Network::of(address, if address.is_ipv4() { 32 } else { 128 }).map(Self::Network)
+            }
+        }
+    }
+}
+
+impl Network {
+    /// An address and how many of its bits count: `10.0.0.0/8`.
+    ///
+    /// # Errors
+    /// Kafka's words for what is wrong.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let unread = || format!("Could not parse [{text}]");
+        let (address, bits) = text.split_once('/').ok_or_else(unread)?;
+        if address.contains(':') {
+            let bits: i32 = bits.parse().map_err(|_| format!("{} - invalid prefix length", unread()))?;
+            let network = u8::try_from(bits).ok().filter(|bits| *bits <= 128);
+            let bits =
+                network.ok_or_else(|| format!("{} - prefix length must be between 0 and 128", unread()))?;
+            let parsed = address.parse::<Ipv6Addr>().map_err(|_| format!("Could not parse [{address}]"))?;
+            // Java takes these for the other kind.
+            if parsed.to_ipv4_mapped().is_some() {
+                return Err(format!("Could not parse [{address}] - not an IPv6 address"));
+            }
+            return Self::of(parsed.into(), bits).ok_or_else(unread);
+        }
+        let number = |text: &str, digits, max| match text.parse::<u16>() {
+            Ok(number) if text.len() <= digits && text.bytes().all(|byte| byte.is_ascii_digit()) => {
+                let number = u8::try_from(number).ok().filter(|number| *number <= max);
+                number.ok_or_else(|| format!("Value [{text}] not in range [0,{max}]"))
+            }
+            _ => Err(unread()),
+        };
+        let parts = address.split('.').map(|part| number(part, 3, u8::MAX)).collect::<Result<Vec<_>, _>>()?;
+        let parts: [u8; 4] = parts.try_into().map_err(|_| unread())?;
+        Self::of(Ipv4Addr::from(parts).into(), number(bits, 2, 32)?).ok_or_else(unread)
+    }
+
+    /// `None`: addresses of that kind are shorter.
+    fn of(address: IpAddr, bits: u8) -> Option<Self> {
+        let cut = |width: u32| width.checked_sub(bits.into());
+        let address = match address {
+            IpAddr::V4(it) => {
+                let mask = u32::MAX.checked_shl(cut(Ipv4Addr::BITS)?).unwrap_or(0);
+                IpAddr::V4(Ipv4Addr::from_bits(it.to_bits() & mask))
+            }
+            IpAddr::V6(it) => {
+                let mask = u128::MAX.checked_shl(cut(Ipv6Addr::BITS)?).unwrap_or(0);
+                IpAddr::V6(Ipv6Addr::from_bits(it.to_bits() & mask))
+            }
+        };
+        Some(Self { bits, address })
+    }
+}

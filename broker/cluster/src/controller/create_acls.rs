@@ -1,0 +1,122 @@
+//! CreateAcls: rules of who may do what with which resources.
+
+use std::collections::BTreeSet;
+
+use protocol::error_code::ErrorCode;
+use protocol::ids::Uuid;
+use protocol::messages::create_acls_request::AclCreation;
+use protocol::messages::create_acls_response::AclCreationResult;
+use protocol::messages::{AccessControlEntryRecord, CreateAclsRequest, CreateAclsResponse};
+
+use super::{Controller, RECORDS_MAX, Refused, TOO_MANY_RECORDS};
+use crate::access::{CLUSTER_NAME, Network, Operation, PatternType, PermissionType, ResourceType, WILDCARD};
+use crate::machine::Decision;
+use crate::metadata::{MetadataRecord, NETWORKS_SINCE};
+
+#[derive(Clone, Debug)]
+pub struct CreateAcls {
+    pub request: CreateAclsRequest,
+    /// Fresh random ones, one for each.
+    pub ids: Vec<Uuid>,
+}
+
+impl Controller {
+    /// What is there already is not made again, which is no error.
+    pub fn create_acls(&self, asked: &CreateAcls) -> Decision<MetadataRecord, CreateAclsResponse> {
+        let (mut records, mut results) = (Vec::new(), Vec::new());
+        let mut seen = BTreeSet::new();
+        for (creation, id) in asked.request.creations.iter().zip(&asked.ids) {
+            let refused = self.check_acl(creation).err();
+            if refused.is_none() {
+                let record = record(creation, Uuid::ZERO);
+                if !self.image.security.acls.says(&record) && seen.insert(identity(creation)) {
+                    records.push(MetadataRecord::AccessControlEntry(AccessControlEntryRecord {
+                        id: *id,
+                        ..record
+                    }));
+                }
+            }
+            results.push(refused);
+        }
+        if records.len() > RECORDS_MAX {
+            records.clear();
+            let refused = || Some(Refused::new(ErrorCode::POLICY_VIOLATION, TOO_MANY_RECORDS));
+            results.iter_mut().for_each(|result| *result = refused());
+        }
+        let results = results.into_iter().map(result).collect();
+        Decision { records, reply: CreateAclsResponse { results, ..CreateAclsResponse::default() } }
+    }
+
+    fn check_acl(&self, asked: &AclCreation) -> Result<(), Refused> {
+        let invalid = |message: String| Err(Refused::new(ErrorCode::INVALID_REQUEST, message));
+        let resource_type = ResourceType::from_code(asked.resource_type);
+        if resource_type == Some(ResourceType::Cluster) && asked.resource_name != CLUSTER_NAME {
+            return invalid(format!("The only valid name for the CLUSTER resource is {CLUSTER_NAME}"));
+        }
+        if asked.resource_name.is_empty() {
+            return invalid("Invalid empty resource name".to_owned());
+        }
+        let unknown = [
+            ("resourceType", resource_type.is_none()),
+            ("patternType", PatternType::from_code(asked.resource_pattern_type).is_none()),
+            ("operation", Operation::from_code(asked.operation).is_none()),
+            ("permissionType", PermissionType::from_code(asked.permission_type).is_none()),
+        ];
+        if let Some((what, _)) = unknown.iter().find(|(_, is_unknown)| *is_unknown) {
+            return invalid(format!("Invalid {what} UNKNOWN"));
+        }
+        if !asked.principal.contains(':') {
+            return invalid(format!(
+                "Could not parse principal from `{}` (no colon is present separating the principal type from the \
+                 principal name)",
+                asked.principal
+            ));
+        }
+        self.check_host(&asked.host)
+    }
+
+    fn check_host(&self, host: &str) -> Result<(), Refused> {
+        let invalid = |message: String| Err(Refused::new(ErrorCode::INVALID_REQUEST, message));
+        if host.is_empty() {
+            return invalid("Host pattern cannot be null or empty".to_owned());
+        }
+        if host == WILDCARD || !host.contains('/') {
+            return Ok(());
+        }
+        if self.image.metadata_version() < NETWORKS_SINCE {
+            let message = "CIDR-based ACL host patterns require metadata version 4.4-IV1 or higher.";
+            return Err(Refused::new(ErrorCode::UNSUPPORTED_VERSION, message));
+        }
+        match Network::parse(host) {
+            Ok(_) => Ok(()),
+            Err(reason) => invalid(format!("Invalid CIDR notation '{host}': {reason}")),
+        }
+    }
+}
+
+fn record(asked: &AclCreation, id: Uuid) -> AccessControlEntryRecord {
+    AccessControlEntryRecord {
+        id,
+        resource_type: asked.resource_type,
+        resource_name: asked.resource_name.clone(),
+        pattern_type: asked.resource_pattern_type,
+        principal: asked.principal.clone(),
+        host: asked.host.clone(),
+        operation: asked.operation,
+        permission_type: asked.permission_type,
+    }
+}
+
+/// All that tells one ACL from another.
+fn identity(asked: &AclCreation) -> ([i8; 4], [&str; 3]) {
+    let codes = [asked.resource_type, asked.resource_pattern_type, asked.operation, asked.permission_type];
+    (codes, [&asked.resource_name, &asked.principal, &asked.host])
+}
+
+fn result(refused: Option<Refused>) -> AclCreationResult {
+    match refused {
+        // Kafka: an empty text where all is well, and not null.
+        None => AclCreationResult::default(),
+        Some(Refused { code, message }) => AclCreationResult { error_code: code.0, error_message: message },
+    }
+}

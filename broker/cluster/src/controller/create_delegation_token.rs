@@ -1,0 +1,52 @@
+//! CreateDelegationToken: somebody gets a token, to log in with instead of a password.
+
+use protocol::error_code::ErrorCode;
+use protocol::ids::Uuid;
+use protocol::messages::DelegationTokenRecord;
+
+use super::{Controller, Refused, refuse};
+use crate::access::Principal;
+use crate::machine::Decision;
+use crate::metadata::MetadataRecord;
+
+/// Whoever may ask for it was looked at before.
+#[derive(Clone, Debug)]
+pub struct CreateDelegationToken {
+    pub owner: Principal,
+    pub requester: Principal,
+    pub renewers: Vec<Principal>,
+    /// Fresh and random.
+    pub id: Uuid,
+    pub now_ms: i64,
+    /// How long it can live if it is renewed, and how long if it is not.
+    pub max_lifetime_ms: i64,
+    pub lifetime_ms: i64,
+}
+
+/// Kafka 3.6: older clusters cannot keep tokens in their metadata.
+const TOKENS_SINCE: i16 = 14;
+
+impl Controller {
+    pub fn create_delegation_token(
+        &self,
+        it: &CreateDelegationToken,
+    ) -> Decision<MetadataRecord, Result<DelegationTokenRecord, Refused>> {
+        if self.image.metadata_version() < TOKENS_SINCE {
+            return refuse(Refused::plain(ErrorCode::UNSUPPORTED_VERSION));
+        }
+        if !it.renewers.iter().all(Principal::is_user) {
+            return refuse(Refused::plain(ErrorCode::INVALID_PRINCIPAL_TYPE));
+        }
+        let max_timestamp = it.now_ms.saturating_add(it.max_lifetime_ms);
+        let token = DelegationTokenRecord {
+            owner: it.owner.to_string(),
+            requester: it.requester.to_string(),
+            renewers: it.renewers.iter().map(ToString::to_string).collect(),
+            issue_timestamp: it.now_ms,
+            max_timestamp,
+            expiration_timestamp: max_timestamp.min(it.now_ms.saturating_add(it.lifetime_ms)),
+            token_id: it.id.to_string(),
+        };
+        Decision { records: vec![MetadataRecord::DelegationToken(token.clone())], reply: Ok(token) }
+    }
+}

@@ -1,0 +1,73 @@
+//! DeleteAcls: all rules that filters choose.
+
+use std::collections::BTreeSet;
+
+use protocol::error_code::ErrorCode;
+use protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
+use protocol::messages::{
+    AccessControlEntryRecord, DeleteAclsRequest, DeleteAclsResponse, RemoveAccessControlEntryRecord,
+};
+
+use super::{Controller, RECORDS_MAX, Refused};
+use crate::access::AclFilter;
+use crate::machine::Decision;
+use crate::metadata::MetadataRecord;
+
+impl Controller {
+    /// Each filter is answered with all that it chooses, if another has chosen it, too.
+    pub fn delete_acls(&self, asked: DeleteAclsRequest) -> Decision<MetadataRecord, DeleteAclsResponse> {
+        let mut gone = BTreeSet::new();
+        let filter_results = asked.filters.into_iter().map(|filter| {
+            let chosen = self.chosen_acls(&filter.into())?;
+            let ids: BTreeSet<_> = chosen.iter().map(|acl| acl.id).filter(|id| !gone.contains(id)).collect();
+            if gone.len() + ids.len() > RECORDS_MAX {
+                let message =
+                    format!("Cannot remove more than {RECORDS_MAX} acls in a single delete operation.");
+                return Err(Refused::new(ErrorCode::POLICY_VIOLATION, message));
+            }
+            gone.extend(ids);
+            Ok(chosen)
+        });
+        let filter_results = filter_results.map(result).collect();
+        let remove = |id| MetadataRecord::RemoveAccessControlEntry(RemoveAccessControlEntryRecord { id });
+        Decision {
+            records: gone.into_iter().map(remove).collect(),
+            reply: DeleteAclsResponse { filter_results, ..DeleteAclsResponse::default() },
+        }
+    }
+
+    fn chosen_acls(&self, filter: &AclFilter) -> Result<Vec<&AccessControlEntryRecord>, Refused> {
+        let unknown = |message| Err(Refused::new(ErrorCode::INVALID_REQUEST, message));
+        if !filter.has_known_pattern() {
+            return unknown("Unknown patternFilter.");
+        }
+        if !filter.has_known_entry() {
+            return unknown("Unknown entryFilter.");
+        }
+        Ok(self.image.security.acls.iter().filter(|acl| filter.takes(acl)).collect())
+    }
+}
+
+fn result(chosen: Result<Vec<&AccessControlEntryRecord>, Refused>) -> DeleteAclsFilterResult {
+    let matching = |acl: &AccessControlEntryRecord| DeleteAclsMatchingAcl {
+        error_code: 0,
+        error_message: None,
+        resource_type: acl.resource_type,
+        resource_name: acl.resource_name.clone(),
+        pattern_type: acl.pattern_type,
+        principal: acl.principal.clone(),
+        host: acl.host.clone(),
+        operation: acl.operation,
+        permission_type: acl.permission_type,
+    };
+    match chosen {
+        Ok(chosen) => DeleteAclsFilterResult {
+            error_code: 0,
+            error_message: None,
+            matching_acls: chosen.into_iter().map(matching).collect(),
+        },
+        Err(Refused { code, message }) => {
+            DeleteAclsFilterResult { error_code: code.0, error_message: message, matching_acls: Vec::new() }
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! RenewDelegationToken and ExpireDelegationToken: a token ends later, sooner or now.
+
+use protocol::error_code::ErrorCode;
+use protocol::messages::{DelegationTokenRecord, RemoveDelegationTokenRecord};
+
+use super::{Controller, Refused, refuse};
+use crate::access::Principal;
+use crate::machine::Decision;
+use crate::metadata::MetadataRecord;
+
+#[derive(Clone, Debug)]
+pub struct RenewDelegationToken {
+    pub id: String,
+    pub by: Principal,
+    pub now_ms: i64,
+    /// How long it lasts from now on; negative: it is over.
+    pub lifetime_ms: i64,
+}
+
+impl Controller {
+    /// When it ends now.
+    pub fn renew_delegation_token(
+        &self,
+        it: &RenewDelegationToken,
+    ) -> Decision<MetadataRecord, Result<i64, Refused>> {
+        let token = match self.live_token(it) {
+            Ok(token) => token,
+            Err(code) => return refuse(Refused::plain(code)),
+        };
+        if it.lifetime_ms < 0 {
+            let gone = RemoveDelegationTokenRecord { token_id: it.id.clone() };
+            // Kafka: it answers with what it was asked.
+            let records = vec![MetadataRecord::RemoveDelegationToken(gone)];
+            return Decision { records, reply: Ok(it.lifetime_ms) };
+        }
+        let expiration_timestamp = token.max_timestamp.min(it.now_ms.saturating_add(it.lifetime_ms));
+        let renewed = DelegationTokenRecord { expiration_timestamp, ..token.clone() };
+        Decision { records: vec![MetadataRecord::DelegationToken(renewed)], reply: Ok(expiration_timestamp) }
+    }
+
+    fn live_token(&self, it: &RenewDelegationToken) -> Result<&DelegationTokenRecord, ErrorCode> {
+        let token = self.image.security.tokens.get(&it.id).ok_or(ErrorCode::DELEGATION_TOKEN_NOT_FOUND)?;
+        if token.max_timestamp.min(token.expiration_timestamp) < it.now_ms {
+            return Err(ErrorCode::DELEGATION_TOKEN_EXPIRED);
+        }
+        let by = it.by.to_string();
+        let may = token.owner == by || token.renewers.contains(&by);
+        if may { Ok(token) } else { Err(ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH) }
+    }
+
+    /// Forgets the tokens that ended before a time.
+    pub fn remove_expired_tokens(&self, now_ms: i64) -> Decision<MetadataRecord, ()> {
+        let tokens = self.image.security.tokens.values();
+        let expired = tokens.filter(|it| it.max_timestamp.min(it.expiration_timestamp) < now_ms);
+        let gone = |it: &DelegationTokenRecord| {
+            let token_id = it.token_id.clone();
+            MetadataRecord::RemoveDelegationToken(RemoveDelegationTokenRecord { token_id })
+        };
+        Decision { records: expired.map(gone).take(super::RECORDS_MAX).collect(), reply: () }
+    }
+}

@@ -1,0 +1,87 @@
+//! controller_mutation_rate: how many partitions one request may create or delete.
+
+use protocol::error_code::ErrorCode;
+
+use super::TokenBucket;
+
+/// What a request's client has left.
+#[derive(Clone, Debug)]
+pub struct Mutations {
+    /// None: no limit.
+    bucket: Option<TokenBucket>,
+    /// Nothing is done for who has nothing left. Kafka: clients that know no error for it only have to wait.
+    is_strict: bool,
+    throttle_time_ms: i64,
+}
+
+impl Mutations {
+    pub fn unlimited() -> Self {
+        Self { bucket: None, is_strict: false, throttle_time_ms: 0 }
+    }
+
+    /// `bucket` is refilled.
+    pub fn limited(bucket: TokenBucket, is_strict: bool) -> Self {
+        Self { bucket: Some(bucket), is_strict, throttle_time_ms: 0 }
+    }
+
+    /// What is left when the request is decided.
+    pub fn into_bucket(self) -> Option<TokenBucket> {
+        self.bucket
+    }
+
+    /// How long the client is to wait.
+    pub fn throttle_time_ms(&self) -> i32 {
+        i32::try_from(self.throttle_time_ms).unwrap_or(i32::MAX)
+    }
+
+    /// Kafka: who has anything left may take as much as it likes.
+    pub(crate) fn take(&mut self, partitions: usize) -> Result<(), ErrorCode> {
+        let Some(bucket) = &mut self.bucket else { return Ok(()) };
+        if self.is_strict && bucket.missing_ms() > 0 {
+            self.throttle_time_ms = bucket.missing_ms();
+            return Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED);
+        }
+        bucket.take(partitions as f64);
+        if !self.is_strict {
+            self.throttle_time_ms = bucket.missing_ms();
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Window;
+    use super::*;
+    use crate::machine::Uptime;
+
+    const WINDOW: Window = Window { samples: 11, sample_ms: 1000 };
+
+    fn take(bucket: TokenBucket, is_strict: bool, partitions: usize) -> (bool, i32, TokenBucket) {
+        let mut mutations = Mutations::limited(bucket, is_strict);
+        let is_done = mutations.take(partitions).is_ok();
+        (is_done, mutations.throttle_time_ms(), mutations.into_bucket().unwrap())
+    }
+
+    #[test]
+    fn who_has_nothing_left_is_refused_until_it_has() {
+        let bucket = TokenBucket::new(2.0, WINDOW, Uptime(0));
+        let (is_done, wait_ms, bucket) = take(bucket, true, 30);
+        assert_eq!((is_done, wait_ms), (true, 0), "22 were left, and one request may take more");
+        let (is_done, wait_ms, mut bucket) = take(bucket, true, 1);
+        assert_eq!((is_done, wait_ms), (false, 4000));
+        bucket.refill(2.0, WINDOW, Uptime(4000));
+        let (is_done, wait_ms, bucket) = take(bucket, true, 1);
+        assert_eq!((is_done, wait_ms), (true, 0));
+        assert!(!bucket.is_full_at(WINDOW, Uptime(15_000)));
+        assert!(bucket.is_full_at(WINDOW, Uptime(16_000)));
+    }
+
+    #[test]
+    fn older_clients_get_what_they_want_and_wait_for_it() {
+        let (is_done, wait_ms, bucket) = take(TokenBucket::new(2.0, WINDOW, Uptime(0)), false, 30);
+        assert_eq!((is_done, wait_ms), (true, 4000));
+        let (is_done, wait_ms, _) = take(bucket, false, 2);
+        assert_eq!((is_done, wait_ms), (true, 5000));
+    }
+}

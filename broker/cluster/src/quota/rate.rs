@@ -1,0 +1,126 @@
+//! How much a second was taken of late, as Kafka measures it.
+
+use super::Window;
+use crate::machine::Uptime;
+
+/// What was taken, in samples. Kafka keeps one more than it measures over, for the one that is half gone.
+#[derive(Clone, Debug, Default)]
+pub struct Rate {
+    samples: Vec<Sample>,
+    current: usize,
+}
+
+#[derive(Clone, Debug)]
+struct Sample {
+    began_ms: i64,
+    last_ms: i64,
+    taken: f64,
+}
+
+impl Sample {
+    fn new(now_ms: i64) -> Self {
+        Self { began_ms: now_ms, last_ms: now_ms, taken: 0.0 }
+    }
+}
+
+impl Rate {
+    /// Counts it, and says how long to wait until the rate is at the limit again.
+    pub fn take(&mut self, amount: f64, limit: f64, window: Window, now: Uptime) -> i64 {
+        self.count(amount, window, now);
+        self.excess_ms(limit, window, now)
+    }
+
+    /// As [`Rate::take`], but what would be too much is not taken. Who took nothing of late gets whatever it is: it
+    /// would be too much for ever.
+    pub fn take_if_within(&mut self, amount: f64, limit: f64, window: Window, now: Uptime) -> i64 {
+        self.forget_old(window, now);
+        let is_first = self.samples.iter().all(|sample| sample.taken <= 0.0);
+        let wait_ms = self.take(amount, limit, window, now);
+        if is_first || wait_ms == 0 {
+            return 0;
+        }
+        self.samples[self.current].taken -= amount;
+        wait_ms
+    }
+
+    pub fn count(&mut self, amount: f64, window: Window, Uptime(now_ms): Uptime) {
+        if self.samples.is_empty() {
+            self.samples.push(Sample::new(now_ms));
+        } else if now_ms - self.samples[self.current].began_ms >= window.sample_ms {
+            self.current = (self.current + 1) % (window.samples as usize + 1);
+            match self.samples.get_mut(self.current) {
+                Some(oldest) => *oldest = Sample::new(now_ms),
+                None => self.samples.push(Sample::new(now_ms)),
+            }
+        }
+        let sample = &mut self.samples[self.current];
+        sample.taken += amount;
+        sample.last_ms = now_ms;
+    }
+
+    /// Nothing was taken for so long that it makes no difference.
+    pub fn is_idle(&self, window: Window, Uptime(now_ms): Uptime) -> bool {
+        self.samples.iter().all(|sample| now_ms - sample.last_ms >= window.length_ms())
+    }
+
+    /// With O taken a second over a time of W where T may be: O * W / (W + X) = T, solved for X.
+    fn excess_ms(&mut self, limit: f64, window: Window, now: Uptime) -> i64 {
+        self.forget_old(window, now);
+        let length_ms = self.length_ms(window, now) as f64;
+        let rate = self.samples.iter().map(|sample| sample.taken).sum::<f64>() / (length_ms / 1000.0);
+        if rate <= limit { 0 } else { ((rate - limit) / limit * length_ms).round() as i64 }
+    }
+
+    fn forget_old(&mut self, window: Window, Uptime(now_ms): Uptime) {
+        let is_old = |sample: &&mut Sample| now_ms - sample.last_ms >= window.length_ms();
+        self.samples.iter_mut().filter(is_old).for_each(|sample| *sample = Sample::new(now_ms));
+    }
+
+    /// Kafka: all samples but the last are whole, even those that there are not yet.
+    fn length_ms(&self, window: Window, Uptime(now_ms): Uptime) -> i64 {
+        let began_ms = self.samples.iter().map(|sample| sample.began_ms).min().unwrap_or(now_ms);
+        let elapsed_ms = now_ms - began_ms;
+        let missing = (window.samples - 1 - elapsed_ms / window.sample_ms).max(0);
+        (elapsed_ms + missing * window.sample_ms).max(1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WINDOW: Window = Window { samples: 11, sample_ms: 1000 };
+
+    #[test]
+    fn ten_seconds_worth_goes_at_once_and_more_waits_until_it_is_forgotten() {
+        let mut rate = Rate::default();
+        assert_eq!(rate.take(10_000.0, 1000.0, WINDOW, Uptime(5)), 0);
+        assert_eq!(rate.take(1000.0, 1000.0, WINDOW, Uptime(5)), 1000);
+        assert_eq!(rate.take(0.0, 1000.0, WINDOW, Uptime(505)), 500);
+        // Kafka: it is measured over ten to eleven seconds, and only what is older does not count.
+        assert_eq!(rate.take(0.0, 1000.0, WINDOW, Uptime(1005)), 1000);
+        assert_eq!(rate.take(0.0, 1000.0, WINDOW, Uptime(12_005)), 0);
+    }
+
+    #[test]
+    fn who_waits_as_told_is_held_to_the_limit() {
+        let (mut rate, mut now, mut taken) = (Rate::default(), 0, 0.0);
+        while now < 120_000 {
+            taken += 700.0;
+            now += 1 + rate.take(700.0, 1000.0, WINDOW, Uptime(now));
+        }
+        let a_second = taken / now as f64 * 1000.0;
+        assert!((950.0..1100.0).contains(&a_second), "{a_second}");
+    }
+
+    #[test]
+    fn what_is_not_taken_does_not_count_and_what_is_always_too_much_goes_when_nothing_else_did() {
+        let mut rate = Rate::default();
+        assert_eq!(rate.take_if_within(50_000.0, 1000.0, WINDOW, Uptime(0)), 0);
+        assert_eq!(rate.take_if_within(1.0, 1000.0, WINDOW, Uptime(0)), 40_001);
+        assert_eq!(rate.take_if_within(1.0, 1000.0, WINDOW, Uptime(0)), 40_001);
+        assert!(!rate.is_idle(WINDOW, Uptime(10_999)));
+        assert!(rate.is_idle(WINDOW, Uptime(11_000)));
+        assert_eq!(rate.take_if_within(50_000.0, 1000.0, WINDOW, Uptime(11_000)), 0);
+    }
+}

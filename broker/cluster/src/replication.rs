@@ -1,0 +1,339 @@
+//! What the leader of a partition knows of its replicas, and the rules that follow: how far all have it, who is in sync.
+//!
+//! A set of replicas in sync counts when the controller has written it down. Until then the leader goes by the larger set, the
+//! old and the new one together, so that nothing counts as kept that a later leader may lack.
+
+use crate::metadata::Partition;
+
+/// Who leads a partition, and what it knows of those who follow.
+#[derive(Clone, Debug)]
+pub struct Leadership {
+    node_id: i32,
+    pub leader_epoch: i32,
+    pub partition_epoch: i32,
+    /// Where this epoch began.
+    epoch_start: i64,
+    /// In sync, as the controller wrote it.
+    isr: Vec<i32>,
+    /// As the leader has asked for it, until that is answered.
+    proposed: Option<Vec<i32>>,
+    followers: Vec<Follower>,
+}
+
+/// What the leader has heard of another replica since its epoch began.
+#[derive(Clone, Copy, Debug)]
+struct Follower {
+    id: i32,
+    /// Of its registration, as it said itself.
+    broker_epoch: i64,
+    /// It has everything below; -1 before its first fetch.
+    end_offset: i64,
+    /// When it last had all that the leader had.
+    caught_up_ms: i64,
+    fetched_ms: i64,
+    /// Where the leader's log ended then.
+    leader_end: i64,
+}
+
+/// A fetch of a follower.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Fetched {
+    pub replica_id: i32,
+    pub broker_epoch: i64,
+    /// From here on: it has everything below.
+    pub offset: i64,
+}
+
+/// The rules that an operator sets.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// min.insync.replicas, no more than there are replicas.
+    pub isr_min: usize,
+    /// replica.lag.time.max.ms
+    pub lag_max_ms: i64,
+}
+
+/// A set in sync as the leader would have it: each member with the epoch that it was heard of in, -1 where nobody checks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Proposal {
+    pub leader_epoch: i32,
+    pub partition_epoch: i32,
+    pub isr: Vec<(i32, i64)>,
+}
+
+impl Leadership {
+    /// A leadership begins: nothing is known of anybody.
+    pub fn begin(partition: &Partition, node_id: i32, end_offset: i64, now_ms: i64) -> Self {
+        let mut this = Self {
+            node_id,
+            leader_epoch: partition.leader_epoch,
+            partition_epoch: partition.partition_epoch,
+            epoch_start: end_offset,
+            isr: partition.isr.to_vec(),
+            proposed: None,
+            followers: Vec::new(),
+        };
+        this.know_replicas(partition, now_ms);
+        this
+    }
+
+    /// The controller has written something down about the partition, in the same leader epoch.
+    pub fn follow(&mut self, partition: &Partition, now_ms: i64) {
+        self.know_replicas(partition, now_ms);
+        if partition.partition_epoch > self.partition_epoch {
+            self.partition_epoch = partition.partition_epoch;
+            self.isr = partition.isr.to_vec();
+            self.proposed = None;
+        }
+    }
+
+    fn know_replicas(&mut self, partition: &Partition, now_ms: i64) {
+        self.followers.retain(|follower| partition.replicas.contains(&follower.id));
+        for &id in partition.replicas.iter().filter(|id| **id != self.node_id) {
+            if self.follower(id).is_none() {
+                self.followers.push(Follower {
+                    id,
+                    broker_epoch: -1,
+                    end_offset: -1,
+                    // Kafka: whoever is in sync has as much time as if it had just been heard of.
+                    caught_up_ms: if self.isr.contains(&id) { now_ms } else { 0 },
+                    fetched_ms: 0,
+                    leader_end: 0,
+                });
+            }
+        }
+    }
+
+    fn follower(&self, id: i32) -> Option<&Follower> {
+        self.followers.iter().find(|follower| follower.id == id)
+    }
+
+    pub fn has_replica(&self, id: i32) -> bool {
+        self.follower(id).is_some()
+    }
+
+    /// Whether a follower in sync has come as far as an offset.
+    pub fn has_at(&self, id: i32, offset: i64) -> bool {
+        self.isr.contains(&id) && self.follower(id).is_some_and(|follower| follower.end_offset >= offset)
+    }
+
+    pub fn isr(&self) -> &[i32] {
+        &self.isr
+    }
+
+    /// The offset at which the leadership began.
+    pub fn epoch_start(&self) -> i64 {
+        self.epoch_start
+    }
+
+    /// Nobody else has the partition.
+    pub fn is_alone(&self) -> bool {
+        self.followers.is_empty()
+    }
+
+    /// Enough replicas are in sync to take what all of them must have.
+    pub fn has_enough(&self, limits: Limits) -> bool {
+        self.isr.len() >= limits.isr_min.min(self.followers.len() + 1)
+    }
+
+    /// Takes in how far a follower is. False: it is none.
+    pub fn fetched(&mut self, fetched: Fetched, leader_end: i64, now_ms: i64) -> bool {
+        let Some(follower) = self.followers.iter_mut().find(|it| it.id == fetched.replica_id) else {
+            return false;
+        };
+        if fetched.offset >= leader_end {
+            follower.caught_up_ms = follower.caught_up_ms.max(now_ms);
+        } else if follower.fetched_ms > 0 && fetched.offset >= follower.leader_end {
+            // It has what the leader had when it last asked.
+            follower.caught_up_ms = follower.caught_up_ms.max(follower.fetched_ms);
+        }
+        (follower.broker_epoch, follower.end_offset) = (fetched.broker_epoch, fetched.offset);
+        (follower.fetched_ms, follower.leader_end) = (now_ms, leader_end);
+        true
+    }
+
+    /// Up to where every replica that counts has the log. `high_watermark`: as it was; it never goes back. `may_join`: whether a
+    /// broker could be taken in at all.
+    pub fn high_watermark(
+        &self,
+        high_watermark: i64,
+        leader_end: i64,
+        limits: Limits,
+        now_ms: i64,
+        may_join: impl Fn(i32, i64) -> bool,
+    ) -> i64 {
+        // Kafka: whoever may lead next although it left the set has everything up to here, and no more.
+        if !self.has_enough(limits) {
+            return high_watermark;
+        }
+        let is_close = |it: &Follower| it.fetched_ms > 0 && now_ms - it.caught_up_ms <= limits.lag_max_ms;
+        let counts =
+            |it: &&Follower| self.is_member(it.id) || (is_close(it) && may_join(it.id, it.broker_epoch));
+        let ends = self.followers.iter().filter(counts).map(|follower| follower.end_offset);
+        ends.fold(leader_end, i64::min).max(high_watermark)
+    }
+
+    /// By the larger of the sets that may hold.
+    fn is_member(&self, id: i32) -> bool {
+        self.isr.contains(&id) || self.proposed.as_ref().is_some_and(|proposed| proposed.contains(&id))
+    }
+
+    /// A follower that has come far enough is to join.
+    pub fn expand(
+        &mut self,
+        replica_id: i32,
+        high_watermark: i64,
+        may_join: impl Fn(i32, i64) -> bool,
+    ) -> Option<Proposal> {
+        let follower = self.follower(replica_id)?;
+        let has_come = follower.end_offset >= high_watermark.max(self.epoch_start);
+        if self.proposed.is_some()
+            || self.isr.contains(&replica_id)
+            || !has_come
+            || !may_join(replica_id, follower.broker_epoch)
+        {
+            return None;
+        }
+        let mut isr = self.isr.clone();
+        isr.push(replica_id);
+        Some(self.propose(isr))
+    }
+
+    /// Those that are behind for too long are to leave.
+    pub fn shrink(&mut self, leader_end: i64, limits: Limits, now_ms: i64) -> Option<Proposal> {
+        if self.proposed.is_some() {
+            return None;
+        }
+        let lags = |id: &i32| {
+            self.follower(*id)
+                .is_some_and(|it| it.end_offset != leader_end && now_ms - it.caught_up_ms > limits.lag_max_ms)
+        };
+        let isr: Vec<i32> = self.isr.iter().copied().filter(|id| !lags(id)).collect();
+        (isr.len() < self.isr.len()).then(|| self.propose(isr))
+    }
+
+    fn propose(&mut self, isr: Vec<i32>) -> Proposal {
+        let epoch = |id: i32| self.follower(id).map_or(-1, |follower| follower.broker_epoch);
+        let proposal = Proposal {
+            leader_epoch: self.leader_epoch,
+            partition_epoch: self.partition_epoch,
+            isr: isr.iter().map(|id| (*id, epoch(*id))).collect(),
+        };
+        self.proposed = Some(isr);
+        proposal
+    }
+
+    /// The controller took a proposal: the same may come, or have come, by the metadata.
+    pub fn confirm(&mut self, isr: &[i32], partition_epoch: i32) {
+        if partition_epoch > self.partition_epoch {
+            self.partition_epoch = partition_epoch;
+            self.isr = isr.to_vec();
+        }
+        self.proposed = None;
+    }
+
+    /// The controller refused: what was confirmed holds.
+    pub fn give_up(&mut self) {
+        self.proposed = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::ids::Uuid;
+    use protocol::messages::PartitionRecord;
+
+    use super::*;
+
+    const LIMITS: Limits = Limits { isr_min: 2, lag_max_ms: 30_000 };
+
+    fn partition(isr: &[i32], partition_epoch: i32) -> Partition {
+        Partition::from_record(&PartitionRecord {
+            replicas: vec![1, 2, 3],
+            isr: isr.to_vec(),
+            leader: 1,
+            leader_epoch: 4,
+            partition_epoch,
+            directories: vec![Uuid([9; 16]); 3],
+            ..PartitionRecord::default()
+        })
+    }
+
+    fn anybody(_: i32, _: i64) -> bool {
+        true
+    }
+
+    fn fetch(leadership: &mut Leadership, replica_id: i32, offset: i64, leader_end: i64, now_ms: i64) {
+        let fetched = Fetched { replica_id, broker_epoch: 70 + i64::from(replica_id), offset };
+        assert!(leadership.fetched(fetched, leader_end, now_ms));
+    }
+
+    #[test]
+    fn what_counts_as_kept_is_what_all_in_sync_have() {
+        let mut leading = Leadership::begin(&partition(&[1, 2, 3], 0), 1, 10, 1000);
+        let watermark =
+            |leading: &Leadership, before| leading.high_watermark(before, 50, LIMITS, 2000, anybody);
+        assert_eq!(watermark(&leading, 5), 5, "nobody was heard of");
+        fetch(&mut leading, 2, 40, 50, 1500);
+        assert_eq!(watermark(&leading, 5), 5);
+        fetch(&mut leading, 3, 30, 50, 1500);
+        assert_eq!(watermark(&leading, 5), 30);
+        assert_eq!(watermark(&leading, 35), 35, "it never goes back");
+        assert!(!leading.fetched(Fetched { replica_id: 7, broker_epoch: 1, offset: 0 }, 50, 1500));
+    }
+
+    #[test]
+    fn with_too_few_in_sync_nothing_more_counts() {
+        let mut leading = Leadership::begin(&partition(&[1], 0), 1, 10, 1000);
+        assert!(!leading.has_enough(LIMITS));
+        assert_eq!(leading.high_watermark(5, 50, LIMITS, 2000, |_, _| false), 5);
+        let one = Limits { isr_min: 1, ..LIMITS };
+        assert_eq!(leading.high_watermark(5, 50, one, 2000, |_, _| false), 50);
+        // One that is about to join counts before it has: else it would join and lack something.
+        fetch(&mut leading, 2, 20, 50, 2000);
+        fetch(&mut leading, 2, 50, 60, 2100);
+        assert_eq!(leading.high_watermark(5, 60, one, 2200, anybody), 50);
+        assert_eq!(leading.high_watermark(5, 60, one, 2200, |_, _| false), 60);
+    }
+
+    #[test]
+    fn a_follower_joins_when_it_has_the_leaders_epoch_and_the_high_watermark() {
+        let mut leading = Leadership::begin(&partition(&[1, 2], 3), 1, 10, 1000);
+        fetch(&mut leading, 3, 9, 50, 1500);
+        assert_eq!(leading.expand(3, 5, anybody), None, "it lacks the end of the epoch before");
+        fetch(&mut leading, 3, 20, 50, 1500);
+        assert_eq!(leading.expand(3, 21, anybody), None);
+        assert_eq!(leading.expand(3, 20, |_, epoch| epoch != 73), None, "the broker has started again since");
+        let proposal = leading.expand(3, 20, anybody).unwrap();
+        assert_eq!(proposal.isr, [(1, -1), (2, -1), (3, 73)]);
+        assert_eq!((proposal.leader_epoch, proposal.partition_epoch), (4, 3));
+        assert_eq!(leading.expand(3, 20, anybody), None, "one at a time");
+        leading.confirm(&[1, 2, 3], 4);
+        leading.follow(&partition(&[1, 2], 3), 1600);
+        assert_eq!(leading.isr(), [1, 2, 3], "older news change nothing");
+    }
+
+    #[test]
+    fn who_is_behind_for_too_long_leaves() {
+        let mut leading = Leadership::begin(&partition(&[1, 2, 3], 0), 1, 10, 1000);
+        assert_eq!(leading.shrink(50, LIMITS, 31_000), None, "everybody has time to be heard of");
+        fetch(&mut leading, 2, 50, 50, 20_000);
+        fetch(&mut leading, 3, 20, 50, 20_000);
+        // It has what there was 10 s ago.
+        fetch(&mut leading, 2, 50, 90, 30_000);
+        let shrunk = leading.shrink(90, LIMITS, 31_001).unwrap();
+        assert_eq!(shrunk.isr, [(1, -1), (2, 72)]);
+        assert_eq!(
+            leading.high_watermark(0, 90, LIMITS, 31_001, |_, _| false),
+            20,
+            "it may still be in the set"
+        );
+        leading.give_up();
+        assert!(leading.shrink(90, LIMITS, 31_001).is_some());
+        leading.confirm(&[1, 2], 1);
+        assert_eq!(leading.high_watermark(20, 90, LIMITS, 31_001, |_, _| false), 50);
+        // An idle partition never loses one that has it all.
+        fetch(&mut leading, 2, 90, 90, 32_000);
+        assert_eq!(leading.shrink(90, LIMITS, 900_000), None);
+    }
+}

@@ -1,0 +1,127 @@
+//! A client's connection: Kafka's protocol, and patience for each answer.
+
+use std::borrow::Cow;
+use std::collections::VecDeque;
+use std::future::{Future, poll_fn};
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::{Buf, BytesMut};
+use protocol::api_key::ApiKey;
+use protocol::frame::{LENGTH_BYTES, RequestHead, decode_response_head, frame_len};
+use protocol::messages::metadata_request::MetadataRequestTopic;
+use protocol::messages::{Message, MetadataRequest, MetadataResponse};
+use protocol::primitives::Reader;
+use reactor::{Conn, host};
+
+/// A client that hears nothing for so long tries again elsewhere, or later.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(3);
+const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+pub(crate) struct Client {
+    conn: Rc<dyn Conn>,
+    name: String,
+    received: BytesMut,
+    asked: VecDeque<(i32, i16)>,
+    next: i32,
+}
+
+impl Client {
+    pub(crate) async fn connect(to: SocketAddr, name: &str) -> io::Result<Self> {
+        let conn = within(PATIENCE, host().connect(to)).await??;
+        let (received, asked) = (BytesMut::new(), VecDeque::new());
+        Ok(Self { conn, name: name.to_owned(), received, asked, next: 0 })
+    }
+
+    /// Connects to whoever leads a partition, as one of the brokers knows it.
+    pub(crate) async fn connect_to_leader(
+        brokers: &[SocketAddr],
+        (topic, partition): (&str, i32),
+        name: &str,
+    ) -> io::Result<Self> {
+        let mut client = Self::connect_to_any(brokers, name).await?;
+        let asked = MetadataRequestTopic { name: Some(topic.to_owned()), ..MetadataRequestTopic::default() };
+        let request = MetadataRequest {
+            topics: Some(vec![asked]),
+            allow_auto_topic_creation: false,
+            ..MetadataRequest::default()
+        };
+        let answer: MetadataResponse = client.ask(METADATA, &request).await?;
+        let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        let leader = partitions.into_iter().find(|it| it.partition_index == partition).map(|it| it.leader_id);
+        let leader = answer.brokers.iter().find(|broker| Some(broker.node_id) == leader);
+        let leader = leader.ok_or(ErrorKind::HostUnreachable)?;
+        Self::connect(address(&leader.host, leader.port), name).await
+    }
+
+    pub(crate) async fn connect_to_any(brokers: &[SocketAddr], name: &str) -> io::Result<Self> {
+        Self::connect(brokers[host().random() as usize % brokers.len()], name).await
+    }
+
+    /// Further requests may follow before the answer is read.
+    pub(crate) async fn send<Q: Message>(&mut self, version: i16, request: &Q) -> io::Result<()> {
+        let key = Q::KEY.and_then(ApiKey::from_i16).expect("only requests are sent");
+        let correlation_id = self.next;
+        self.next += 1;
+        let head = RequestHead { key, version, correlation_id, client_id: Some(Cow::from(&self.name)) };
+        let frame = head.frame(request).expect("a request that can be said");
+        self.asked.push_back((correlation_id, version));
+        within(PATIENCE, self.conn.write(&[frame])).await?
+    }
+
+    /// The answer to the oldest request that has none.
+    pub(crate) async fn receive<A: Message>(&mut self, patience: Duration) -> io::Result<A> {
+        let key = A::KEY.and_then(ApiKey::from_i16).expect("only answers are received");
+        let (correlation_id, version) = self.asked.pop_front().expect("something was asked");
+        let frame = within(patience, self.read_frame()).await??;
+        let mut reader = Reader::new(&frame);
+        let answers = decode_response_head(&mut reader, key, version).expect("a response header");
+        assert_eq!(answers, correlation_id, "answers come in the order of the requests");
+        Ok(A::decode(&mut reader, version).unwrap_or_else(|error| panic!("{}: {error}", A::NAME)))
+    }
+
+    pub(crate) async fn ask<Q: Message, A: Message>(&mut self, version: i16, request: &Q) -> io::Result<A> {
+        self.send(version, request).await?;
+        self.receive(PATIENCE).await
+    }
+
+    async fn read_frame(&mut self) -> io::Result<BytesMut> {
+        loop {
+            if let Some(prefix) = self.received.first_chunk::<LENGTH_BYTES>() {
+                let bytes = frame_len(*prefix, ANSWER_BYTES_MAX).expect("a length that can be");
+                if self.received.len() >= LENGTH_BYTES + bytes {
+                    self.received.advance(LENGTH_BYTES);
+                    return Ok(self.received.split_to(bytes));
+                }
+            }
+            self.received.reserve(READ_BYTES);
+            if self.conn.read(&mut self.received).await? == 0 {
+                return Err(ErrorKind::UnexpectedEof.into());
+            }
+        }
+    }
+}
+
+/// Where a broker says that another one is.
+pub(crate) fn address(host: &str, port: i32) -> SocketAddr {
+    SocketAddr::new(host.parse().expect("brokers have no names here"), port as u16)
+}
+
+const METADATA: i16 = 9;
+const READ_BYTES: usize = 16 << 10;
+
+/// What comes of it, unless it takes too long.
+pub(crate) async fn within<T>(patience: Duration, work: impl Future<Output = T>) -> io::Result<T> {
+    let (mut work, mut over) = (pin!(work), host().sleep(patience));
+    poll_fn(|context| {
+        if let Poll::Ready(done) = work.as_mut().poll(context) {
+            return Poll::Ready(Ok(done));
+        }
+        over.as_mut().poll(context).map(|()| Err(ErrorKind::TimedOut.into()))
+    })
+    .await
+}

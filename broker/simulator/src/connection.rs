@@ -1,0 +1,173 @@
+//! Sockets of the simulated network, as the reactor's traits want them.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use std::task::{Context, Poll};
+
+use bytes::{Buf, Bytes, BytesMut};
+use reactor::{Conn, Listener, Socket, Stream};
+use storage::disk::LocalFuture;
+
+use crate::network::{ATTEMPTS_MAX, Packet, RESEND, State, travel_time};
+use crate::world::World;
+
+/// A listening socket of one process.
+pub(crate) struct Listened {
+    pub(crate) world: World,
+    pub(crate) process: u64,
+    pub(crate) address: SocketAddr,
+}
+
+impl Listener for Listened {
+    fn accept(&self) -> LocalFuture<'_, io::Result<Socket>> {
+        Box::pin(poll_fn(|context| {
+            let mut network = self.world.network();
+            let listening = network.listening(self.process, self.address);
+            let listening = listening.ok_or(ErrorKind::NotConnected)?;
+            match listening.arrived.pop_front() {
+                Some(socket) => Poll::Ready(Ok(socket)),
+                None => {
+                    listening.waker = Some(context.waker().clone());
+                    Poll::Pending
+                }
+            }
+        }))
+    }
+
+    fn local(&self) -> SocketAddr {
+        self.address
+    }
+}
+
+impl Drop for Listened {
+    fn drop(&mut self) {
+        self.world.network().stop_listening(self.process, self.address);
+    }
+}
+
+/// Waits as long as a kernel does.
+pub(crate) async fn connect(
+    world: World,
+    process: u64,
+    from: IpAddr,
+    to: SocketAddr,
+) -> io::Result<Rc<dyn Conn>> {
+    for attempt in 0..ATTEMPTS_MAX {
+        world.sleep(travel_time(&world)).await;
+        let is_cut = world.network().is_cut(from, to.ip());
+        if !is_cut {
+            let end = world.network().connect(process, from, to)?;
+            let connected = Connected::open(&world, end);
+            world.sleep(travel_time(&world)).await;
+            return Ok(connected);
+        }
+        world.sleep(RESEND * (1 << attempt)).await;
+    }
+    Err(ErrorKind::TimedOut.into())
+}
+
+/// One end of a connection, open as long as this lives.
+pub(crate) struct Connected {
+    world: World,
+    end: u64,
+    is_released: Cell<bool>,
+}
+
+impl Connected {
+    pub(crate) fn open(world: &World, end: u64) -> Rc<dyn Conn> {
+        Rc::new(Self { world: world.clone(), end, is_released: Cell::new(false) })
+    }
+
+    fn poll_read(&self, context: &Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
+        let mut network = self.world.network();
+        let Some(end) = network.end(self.end) else { return Poll::Ready(Ok(0)) };
+        if let Some(first) = end.arrived.front_mut() {
+            let room = into.capacity() - into.len();
+            let taken = if room == 0 { first.len() } else { first.len().min(room) };
+            into.extend_from_slice(&first[..taken]);
+            first.advance(taken);
+            if first.is_empty() {
+                end.arrived.pop_front();
+            }
+            end.has_read(taken);
+            return Poll::Ready(Ok(taken));
+        }
+        match end.state {
+            State::Open => {
+                end.reader = Some(context.waker().clone());
+                Poll::Pending
+            }
+            State::Broken(kind) => Poll::Ready(Err(kind.into())),
+            State::Finished | State::Closed | State::Silent => Poll::Ready(Ok(0)),
+        }
+    }
+
+    /// Sends some of it, in pieces of any size.
+    fn poll_write(&self, context: &Context<'_>, rest: &mut Bytes) -> Poll<io::Result<()>> {
+        let mut network = self.world.network();
+        match network.end(self.end).map(|end| end.state) {
+            Some(State::Open | State::Finished) => {}
+            Some(State::Broken(kind)) => return Poll::Ready(Err(kind.into())),
+            _ => return Poll::Ready(Err(ErrorKind::BrokenPipe.into())),
+        }
+        while !rest.is_empty() {
+            let peer = network.end(self.end ^ 1).ok_or(ErrorKind::BrokenPipe)?;
+            if peer.is_full() {
+                peer.writer = Some(context.waker().clone());
+                return Poll::Pending;
+            }
+            let whole = rest.len() as u64;
+            let piece = if self.world.below(4) == 0 { 1 + self.world.below(whole) } else { whole };
+            let piece = rest.split_to(piece.min(PIECE_BYTES_MAX) as usize);
+            network.send(&self.world, self.end ^ 1, Packet::Data(piece));
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl Conn for Connected {
+    fn read<'a>(&'a self, into: &'a mut BytesMut) -> LocalFuture<'a, io::Result<usize>> {
+        Box::pin(poll_fn(|context| self.poll_read(context, into)))
+    }
+
+    fn write<'a>(&'a self, gather: &'a [Bytes]) -> LocalFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            for part in gather {
+                let mut rest = part.clone();
+                poll_fn(|context| self.poll_write(context, &mut rest)).await?;
+            }
+            Ok(())
+        })
+    }
+
+    fn peer_is_done(&self) -> bool {
+        let mut network = self.world.network();
+        network.end(self.end).is_none_or(|end| end.state != State::Open)
+    }
+
+    fn close(&self) {
+        if !self.is_released.get() {
+            self.world.network().close(&self.world, self.end);
+        }
+    }
+
+    fn release(&self) -> io::Result<Socket> {
+        let (local, peer) = {
+            let mut network = self.world.network();
+            network.end(self.end).ok_or(ErrorKind::NotConnected)?.addresses()
+        };
+        self.is_released.set(true);
+        Ok(Socket { stream: Stream::Simulated(self.end), peer, local })
+    }
+}
+
+impl Drop for Connected {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+const PIECE_BYTES_MAX: u64 = 16 << 10;

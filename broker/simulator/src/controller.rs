@@ -1,0 +1,176 @@
+//! A controller for a cluster of simulated brokers: one node that decides, with what it has said to brokers as its only duty.
+//!
+//! What a single broker's controller decides, too, the same machine decides here. Sessions, elections after a loss and sets in sync
+//! are done the way that Apache Kafka's controllers do them, without eligible leader replicas.
+
+mod elections;
+mod service;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cluster::controller::{Command, Controller as Machine, Reply, Settings, UnfenceBroker};
+use cluster::metadata::features::{ELIGIBLE_LEADER_REPLICAS, FEATURES, Feature};
+use cluster::metadata::{MetadataRecord, Overrides, bootstrap};
+use cluster::quota::Mutations;
+use protocol::error_code::ErrorCode;
+use protocol::messages::{
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
+};
+use protocol::records::batch::{BatchHeader, stamp};
+use protocol::records::builder::BatchBuilder;
+use reactor::host;
+
+use crate::process::Process;
+use crate::world::World;
+
+pub(crate) const CLUSTER_ID: &str = "simulated-cluster-0001";
+pub(crate) const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 2, 1)), 9093);
+const NODE_ID: i32 = 100;
+const EPOCH: i32 = 1;
+/// Kafka: broker.session.timeout.ms
+const SESSION: Duration = Duration::from_secs(9);
+
+pub(crate) struct Controller {
+    machine: Machine,
+    /// The metadata log.
+    batches: Vec<Batch>,
+    end_offset: i64,
+    sessions: BTreeMap<i32, Session>,
+}
+
+struct Batch {
+    end_offset: i64,
+    bytes: Bytes,
+}
+
+/// What heartbeats have said of a broker.
+#[derive(Clone, Copy, Default)]
+struct Session {
+    heard_ns: u64,
+    metadata_offset: i64,
+    /// All others have to know what is in the log up to here before it is let go.
+    leaves_at: Option<i64>,
+}
+
+impl Controller {
+    /// Starts one that is there for as long as its process lives.
+    pub(crate) fn start(world: &World) -> Rc<Process> {
+        let settings = Settings {
+            node_id: NODE_ID,
+            num_partitions: 1,
+            default_replication_factor: 3,
+            delete_topic_enable: true,
+            statics: Overrides::default(),
+        };
+        let machine = Machine::new(CLUSTER_ID, settings);
+        let mut this = Self { machine, batches: Vec::new(), end_offset: 0, sessions: BTreeMap::new() };
+        let process = Process::start(world, "controller", ADDRESS.ip(), 1, &[]);
+        let features: Vec<Feature> =
+            FEATURES.iter().filter(|it| it.name != ELIGIBLE_LEADER_REPLICAS).copied().collect();
+        process.on(0, || this.append(bootstrap::records(&features)));
+        let this = Rc::new(RefCell::new(this));
+        process.spawn(0, service::serve(this.clone()));
+        process.spawn(0, service::watch_sessions(this.clone()));
+        process
+    }
+
+    /// One batch. There is nobody else to ask, so it counts at once.
+    fn append(&mut self, records: Vec<MetadataRecord>) {
+        if records.is_empty() {
+            return;
+        }
+        let base_offset = self.end_offset;
+        let mut batch = BatchBuilder::new(BatchHeader::default());
+        for record in &records {
+            tracing::debug!(offset = self.end_offset, ?record, "decided");
+            self.machine.apply(record, self.end_offset);
+            self.end_offset += 1;
+            batch.append(host().wall_ms(), None, Some(&record.to_bytes()), &[]).expect("a small batch");
+        }
+        let mut batch = batch.build().expect("a small batch");
+        stamp(&mut batch, base_offset, EPOCH, None);
+        self.batches.push(Batch { end_offset: self.end_offset, bytes: batch.into() });
+    }
+
+    fn decide(&mut self, command: Command) -> Reply {
+        let decision = self.machine.decide(command, &mut Mutations::unlimited());
+        self.append(decision.records);
+        decision.reply
+    }
+
+    fn is_alive(&self, broker: i32) -> bool {
+        let session = self.sessions.get(&broker);
+        session.is_some_and(|it| host().now_ns() - it.heard_ns < SESSION.as_nanos() as u64)
+    }
+
+    fn register(&mut self, request: BrokerRegistrationRequest) -> BrokerRegistrationResponse {
+        let id = request.broker_id;
+        let session_is_valid = self.is_alive(id);
+        let command =
+            cluster::controller::RegisterBroker { request, epoch: self.end_offset, session_is_valid };
+        if let Some(broker) = self.machine.image().brokers.get(&id)
+            && !session_is_valid
+            && broker.incarnation_id != command.request.incarnation_id
+        {
+            self.fence(id);
+        }
+        let command = cluster::controller::RegisterBroker { epoch: self.end_offset, ..command };
+        let Reply::RegisterBroker(registered) = self.decide(Command::RegisterBroker(command)) else {
+            unreachable!("a reply to the command")
+        };
+        match registered {
+            Ok(broker_epoch) => {
+                self.sessions.insert(id, Session { heard_ns: host().now_ns(), ..Session::default() });
+                BrokerRegistrationResponse { broker_epoch, ..BrokerRegistrationResponse::default() }
+            }
+            Err(refused) => BrokerRegistrationResponse {
+                error_code: refused.code.0,
+                ..BrokerRegistrationResponse::default()
+            },
+        }
+    }
+
+    /// Whether the broker is the one that registered last.
+    fn knows(&self, broker: i32, epoch: i64) -> bool {
+        self.machine.image().brokers.get(&broker).is_some_and(|it| it.epoch == epoch)
+    }
+
+    fn heartbeat(&mut self, request: &BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {
+        let (id, broker_epoch) = (request.broker_id, request.broker_epoch);
+        if !self.knows(id, broker_epoch) {
+            let error_code = ErrorCode::STALE_BROKER_EPOCH.0;
+            return BrokerHeartbeatResponse { error_code, ..BrokerHeartbeatResponse::default() };
+        }
+        let session = self.sessions.entry(id).or_default();
+        (session.heard_ns, session.metadata_offset) = (host().now_ns(), request.current_metadata_offset);
+        let is_caught_up = request.current_metadata_offset >= broker_epoch;
+        let is_fenced = self.machine.image().brokers[&id].is_fenced;
+        if request.want_shut_down {
+            self.let_go(id);
+        } else if request.want_fence && !is_fenced {
+            self.fence(id);
+        } else if !request.want_fence && is_caught_up && is_fenced {
+            let ready = UnfenceBroker { broker_id: id, broker_epoch, new_leader_epochs: false };
+            self.decide(Command::UnfenceBroker(ready));
+        }
+        BrokerHeartbeatResponse {
+            is_caught_up,
+            is_fenced: self.machine.image().brokers[&id].is_fenced,
+            should_shut_down: request.want_shut_down && self.may_go(id),
+            ..BrokerHeartbeatResponse::default()
+        }
+    }
+
+    /// Everybody who serves knows that it leads nothing any more.
+    fn may_go(&self, id: i32) -> bool {
+        let Some(leaves_at) = self.sessions.get(&id).and_then(|it| it.leaves_at) else { return false };
+        let others = self.machine.image().brokers.values().filter(|it| it.id != id && it.is_active());
+        let mut offsets = others.map(|it| self.sessions.get(&it.id).map_or(-1, |it| it.metadata_offset));
+        offsets.all(|offset| offset >= leaves_at)
+    }
+}

@@ -1,0 +1,152 @@
+//! Who leads, and who is in sync, when a broker comes, goes or falls behind.
+
+use cluster::metadata::{MetadataRecord, NO_LEADER, Partition};
+use protocol::error_code::ErrorCode;
+use protocol::ids::Uuid;
+use protocol::messages::alter_partition_request::PartitionData as Proposed;
+use protocol::messages::alter_partition_response::{PartitionData, TopicData};
+use protocol::messages::{
+    AlterPartitionRequest, AlterPartitionResponse, BrokerRegistrationChangeRecord, PartitionChangeRecord,
+};
+
+use super::Controller;
+
+impl Controller {
+    /// Nothing is heard of a broker: others lead what it led.
+    pub(super) fn fence(&mut self, id: i32) {
+        let broker = &self.machine.image().brokers[&id];
+        if broker.is_fenced {
+            return;
+        }
+        let fenced = BrokerRegistrationChangeRecord {
+            broker_id: id,
+            broker_epoch: broker.epoch,
+            fenced: 1,
+            ..BrokerRegistrationChangeRecord::default()
+        };
+        let mut records = self.without(id);
+        records.push(MetadataRecord::BrokerRegistrationChange(fenced));
+        self.append(records);
+    }
+
+    /// A broker wants to stop.
+    pub(super) fn let_go(&mut self, id: i32) {
+        let broker = &self.machine.image().brokers[&id];
+        if !broker.is_in_controlled_shutdown {
+            let leaving = BrokerRegistrationChangeRecord {
+                broker_id: id,
+                broker_epoch: broker.epoch,
+                in_controlled_shutdown: 1,
+                ..BrokerRegistrationChangeRecord::default()
+            };
+            let mut records = vec![MetadataRecord::BrokerRegistrationChange(leaving)];
+            records.extend(self.without(id));
+            self.append(records);
+            let last = self.end_offset - 1;
+            self.sessions.entry(id).or_default().leaves_at = Some(last);
+        }
+    }
+
+    /// What changes when a broker is in sync no more, and leads nothing.
+    fn without(&self, id: i32) -> Vec<MetadataRecord> {
+        let image = self.machine.image();
+        let mut records = Vec::new();
+        for topic in image.topics.iter() {
+            for partition in topic.partitions().iter().filter(|it| it.isr.contains(&id) || it.leader == id) {
+                records.extend(self.change(topic.id, partition, id).map(MetadataRecord::PartitionChange));
+            }
+        }
+        records
+    }
+
+    fn change(&self, topic_id: Uuid, partition: &Partition, gone: i32) -> Option<PartitionChangeRecord> {
+        let brokers = &self.machine.image().brokers;
+        let mut isr: Vec<i32> = partition.isr.iter().copied().filter(|id| *id != gone).collect();
+        let may_lead = |id: &&i32| {
+            **id != gone && isr.contains(*id) && brokers.get(*id).is_some_and(|it| it.is_active())
+        };
+        let leader = match partition.replicas.iter().find(may_lead) {
+            _ if partition.leader != gone => None,
+            Some(next) => Some(*next),
+            None => Some(NO_LEADER),
+        };
+        if isr.is_empty() {
+            // Kafka: the last one stays in sync, or nobody could ever lead again.
+            isr = partition.isr.to_vec();
+        }
+        let is_same = isr == *partition.isr;
+        let mut change = PartitionChangeRecord {
+            topic_id,
+            partition_id: partition.index,
+            isr: (!is_same).then_some(isr),
+            ..PartitionChangeRecord::default()
+        };
+        if let Some(leader) = leader {
+            change.leader = leader;
+        }
+        (!is_same || leader.is_some()).then_some(change)
+    }
+
+    pub(super) fn alter_partition(&mut self, request: &AlterPartitionRequest) -> AlterPartitionResponse {
+        if !self.knows(request.broker_id, request.broker_epoch) {
+            let error_code = ErrorCode::STALE_BROKER_EPOCH.0;
+            return AlterPartitionResponse { error_code, ..AlterPartitionResponse::default() };
+        }
+        let mut topics = Vec::new();
+        for topic in &request.topics {
+            let answer = |it: &Proposed| self.alter(request.broker_id, topic.topic_id, it);
+            let partitions = topic.partitions.iter().map(answer).collect();
+            topics.push(TopicData { topic_id: topic.topic_id, partitions });
+        }
+        AlterPartitionResponse { topics, ..AlterPartitionResponse::default() }
+    }
+
+    fn alter(&mut self, from: i32, topic_id: Uuid, proposed: &Proposed) -> PartitionData {
+        let partition_index = proposed.partition_index;
+        if let Err(error) = self.check(from, topic_id, proposed) {
+            return PartitionData { partition_index, error_code: error.0, ..PartitionData::default() };
+        }
+        let isr = proposed.new_isr_with_epochs.iter().map(|it| it.broker_id).collect();
+        self.append(vec![MetadataRecord::PartitionChange(PartitionChangeRecord {
+            topic_id,
+            partition_id: partition_index,
+            isr: Some(isr),
+            ..PartitionChangeRecord::default()
+        })]);
+        let topic = self.machine.image().topics.by_id(topic_id).expect("just changed");
+        let partition = topic.partition(partition_index).expect("just changed");
+        PartitionData {
+            partition_index,
+            error_code: 0,
+            leader_id: partition.leader,
+            leader_epoch: partition.leader_epoch,
+            isr: partition.isr.to_vec(),
+            leader_recovery_state: 0,
+            partition_epoch: partition.partition_epoch,
+        }
+    }
+
+    fn check(&self, from: i32, topic_id: Uuid, proposed: &Proposed) -> Result<(), ErrorCode> {
+        let image = self.machine.image();
+        let partition = image.topics.by_id(topic_id).and_then(|it| it.partition(proposed.partition_index));
+        let partition = partition.ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
+        if proposed.leader_epoch != partition.leader_epoch {
+            return Err(ErrorCode::FENCED_LEADER_EPOCH);
+        }
+        if partition.leader != from {
+            return Err(ErrorCode::INVALID_REQUEST);
+        }
+        if proposed.partition_epoch != partition.partition_epoch {
+            return Err(ErrorCode::INVALID_UPDATE_VERSION);
+        }
+        let may_be = |id: i32, epoch: i64| {
+            let broker = image.brokers.get(&id);
+            broker.is_some_and(|it| it.is_active() && (epoch == -1 || epoch == it.epoch))
+        };
+        let mut members = proposed.new_isr_with_epochs.iter();
+        match members.all(|it| may_be(it.broker_id, it.broker_epoch)) {
+            true => Ok(()),
+            false => Err(ErrorCode::INELIGIBLE_REPLICA),
+        }
+    }
+}

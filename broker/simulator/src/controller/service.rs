@@ -1,0 +1,198 @@
+//! How brokers reach the controller.
+
+use std::cell::RefCell;
+use std::io::{self, ErrorKind};
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use cluster::controller::{AllocateProducerIds, Command, CreateTopics, Reply};
+use protocol::api_key::ApiKey;
+use protocol::frame::{LENGTH_BYTES, RequestHead, frame_len, response_frame};
+use protocol::ids::Uuid;
+use protocol::messages::api_versions_response::ApiVersion;
+use protocol::messages::fetch_response::{
+    FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+};
+use protocol::messages::{
+    AllocateProducerIdsRequest, AllocateProducerIdsResponse, ApiVersionsResponse, CreateTopicsRequest,
+    FetchRequest, FetchResponse, Message,
+};
+use protocol::primitives::Reader;
+use reactor::{Conn, host};
+use storage::disk::Class;
+
+use super::{ADDRESS, Controller, EPOCH, NODE_ID};
+
+/// What is asked of a controller here.
+const SERVED: &[ApiKey] = &[
+    ApiKey::ApiVersions,
+    ApiKey::Fetch,
+    ApiKey::CreateTopics,
+    ApiKey::BrokerRegistration,
+    ApiKey::BrokerHeartbeat,
+    ApiKey::AlterPartition,
+    ApiKey::AllocateProducerIds,
+    ApiKey::AssignReplicasToDirs,
+];
+const REQUEST_BYTES_MAX: usize = 1 << 20;
+const LOOK_EVERY: Duration = Duration::from_millis(1);
+
+pub(super) async fn serve(controller: Rc<RefCell<Controller>>) {
+    let listener = host().listen(ADDRESS, 100).expect("nobody else is there");
+    loop {
+        let Ok(socket) = listener.accept().await else { return };
+        let conn = host().adopt(socket).expect("it came from here");
+        let controller = controller.clone();
+        let answering = async move {
+            // A broker that is gone, or cut off, comes back.
+            let _ = answer_all(&controller, &*conn).await;
+        };
+        host().spawn(Class::Append, Box::pin(answering));
+    }
+}
+
+/// Fences brokers of which nothing is heard.
+pub(super) async fn watch_sessions(controller: Rc<RefCell<Controller>>) {
+    loop {
+        host().sleep(Duration::from_millis(500)).await;
+        let mut controller = controller.borrow_mut();
+        let all: Vec<i32> = controller.machine.image().brokers.keys().copied().collect();
+        for id in all {
+            if !controller.is_alive(id) {
+                controller.fence(id);
+            }
+        }
+    }
+}
+
+async fn answer_all(controller: &Rc<RefCell<Controller>>, conn: &dyn Conn) -> io::Result<()> {
+    let mut heard = BytesMut::new();
+    loop {
+        while let Some(prefix) = heard.first_chunk::<LENGTH_BYTES>() {
+            let bytes = frame_len(*prefix, REQUEST_BYTES_MAX).expect("brokers ask for little");
+            if heard.len() < LENGTH_BYTES + bytes {
+                break;
+            }
+            heard.advance(LENGTH_BYTES);
+            let request = heard.split_to(bytes);
+            conn.write(&[answer(controller, &request).await]).await?;
+        }
+        if conn.read(&mut heard).await? == 0 {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+    }
+}
+
+async fn answer(controller: &Rc<RefCell<Controller>>, request: &[u8]) -> Bytes {
+    let mut body = Reader::new(request);
+    let head = RequestHead::decode(&mut body).expect("brokers ask properly");
+    match head.key {
+        ApiKey::Fetch => {
+            let request = read::<FetchRequest>(&mut body, head.version);
+            framed(&head, &fetch(controller, &request).await)
+        }
+        _ => decide(&mut controller.borrow_mut(), &head, &mut body),
+    }
+}
+
+fn decide(controller: &mut Controller, head: &RequestHead<'_>, body: &mut Reader<'_>) -> Bytes {
+    let version = head.version;
+    match head.key {
+        ApiKey::ApiVersions => framed(head, &versions()),
+        ApiKey::BrokerRegistration => framed(head, &controller.register(read(body, version))),
+        ApiKey::BrokerHeartbeat => framed(head, &controller.heartbeat(&read(body, version))),
+        ApiKey::AlterPartition => framed(head, &controller.alter_partition(&read(body, version))),
+        ApiKey::AssignReplicasToDirs => {
+            match controller.decide(Command::AssignReplicasToDirs(read(body, version))) {
+                Reply::AssignReplicasToDirs(answer) => framed(head, &answer),
+                other => unreachable!("{other:?}"),
+            }
+        }
+        ApiKey::AllocateProducerIds => framed(head, &controller.allocate_producer_ids(&read(body, version))),
+        ApiKey::CreateTopics => {
+            let request = read::<CreateTopicsRequest>(body, version);
+            let fresh = |_: &_| Uuid::from_u64_pair(host().random(), host().random());
+            let topic_ids = request.topics.iter().map(fresh).collect();
+            let command = CreateTopics { request, topic_ids, random: host().random() };
+            match controller.decide(Command::CreateTopics(command)) {
+                Reply::CreateTopics(answer) => framed(head, &answer),
+                other => unreachable!("{other:?}"),
+            }
+        }
+        other => panic!("the controller is asked for {}", other.name()),
+    }
+}
+
+impl Controller {
+    fn allocate_producer_ids(&mut self, request: &AllocateProducerIdsRequest) -> AllocateProducerIdsResponse {
+        let &AllocateProducerIdsRequest { broker_id, broker_epoch } = request;
+        let command = AllocateProducerIds { broker_id, broker_epoch };
+        let Reply::AllocateProducerIds(given) = self.decide(Command::AllocateProducerIds(command)) else {
+            unreachable!("a reply to the command")
+        };
+        match given {
+            Ok(ids) => AllocateProducerIdsResponse {
+                producer_id_start: ids.start,
+                producer_id_len: (ids.end - ids.start) as i32,
+                ..AllocateProducerIdsResponse::default()
+            },
+            Err(refused) => AllocateProducerIdsResponse {
+                error_code: refused.code.0,
+                ..AllocateProducerIdsResponse::default()
+            },
+        }
+    }
+}
+
+/// What a broker does not have of the metadata, as soon as there is something.
+async fn fetch(controller: &RefCell<Controller>, request: &FetchRequest) -> FetchResponse {
+    let asked = &request.topics[0].partitions[0];
+    let until_ns = host().now_ns() + u64::from(request.max_wait_ms.unsigned_abs()) * 1_000_000;
+    while controller.borrow().end_offset <= asked.high_watermark.max(asked.fetch_offset)
+        && host().now_ns() < until_ns
+    {
+        host().sleep(LOOK_EVERY).await;
+    }
+    let controller = controller.borrow();
+    let new = controller.batches.iter().filter(|batch| batch.end_offset > asked.fetch_offset);
+    let records: Vec<u8> = new.flat_map(|batch| batch.bytes.iter().copied()).collect();
+    let partition = PartitionData {
+        high_watermark: controller.end_offset,
+        last_stable_offset: controller.end_offset,
+        current_leader: LeaderIdAndEpoch { leader_id: NODE_ID, leader_epoch: EPOCH },
+        records: Some(records.into()),
+        ..PartitionData::default()
+    };
+    let endpoint = NodeEndpoint {
+        node_id: NODE_ID,
+        host: ADDRESS.ip().to_string(),
+        port: ADDRESS.port().into(),
+        rack: None,
+    };
+    FetchResponse {
+        responses: vec![FetchableTopicResponse {
+            topic_id: Uuid::ONE,
+            partitions: vec![partition],
+            ..FetchableTopicResponse::default()
+        }],
+        node_endpoints: vec![endpoint],
+        ..FetchResponse::default()
+    }
+}
+
+fn versions() -> ApiVersionsResponse {
+    let row = |key: &ApiKey| {
+        let (min_version, max_version) = key.versions();
+        ApiVersion { api_key: key.as_i16(), min_version, max_version }
+    };
+    ApiVersionsResponse { api_keys: SERVED.iter().map(row).collect(), ..ApiVersionsResponse::default() }
+}
+
+fn read<M: Message>(body: &mut Reader<'_>, version: i16) -> M {
+    M::decode(body, version).unwrap_or_else(|error| panic!("{} {version}: {error}", M::NAME))
+}
+
+fn framed<M: Message>(head: &RequestHead<'_>, answer: &M) -> Bytes {
+    response_frame(head.key, head.version, head.correlation_id, answer).expect("an answer that can be said")
+}

@@ -1,0 +1,38 @@
+//! Runs as many seeds as one likes.
+
+use std::panic::catch_unwind;
+use std::process::ExitCode;
+
+use simulator::{single_broker, three_brokers};
+
+const USAGE: &str = "usage: simulator single|three HOW MANY [FIRST SEED]
+  cargo run -p simulator -- single 1000     # a thousand runs of a single broker
+  cargo run -p simulator -- three 1 17      # number 17 with three brokers, told aloud";
+
+fn main() -> ExitCode {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let run = match arguments.first().map(String::as_str) {
+        Some("single") => single_broker::run,
+        Some("three") => three_brokers::run,
+        _ => return wrong_usage(),
+    };
+    let numbers: Result<Vec<u64>, _> = arguments[1..].iter().map(|text| text.parse()).collect();
+    let (count, first) = match numbers.as_deref() {
+        Ok([count]) => (*count, 0),
+        Ok([count, first]) => (*count, *first),
+        _ => return wrong_usage(),
+    };
+    for seed in first..first + count {
+        if catch_unwind(|| run(seed, count == 1)).is_err() {
+            eprintln!("seed {seed} failed; its story:  cargo run -p simulator -- {} 1 {seed}", arguments[0]);
+            return ExitCode::FAILURE;
+        }
+    }
+    println!("{count} seeds held");
+    ExitCode::SUCCESS
+}
+
+fn wrong_usage() -> ExitCode {
+    eprintln!("{USAGE}");
+    ExitCode::from(2)
+}

@@ -1,0 +1,292 @@
+//! A network that delays, cuts and forgets. Each connection keeps its order, as TCP does; nothing holds between two of them.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr};
+use std::task::Waker;
+use std::time::Duration;
+
+use bytes::Bytes;
+use reactor::{Socket, Stream};
+
+use crate::world::World;
+
+#[derive(Default)]
+pub(crate) struct Network {
+    listening: BTreeMap<SocketAddr, Listening>,
+    /// Both ends of a connection have neighbouring numbers, the first an even one.
+    ends: BTreeMap<u64, End>,
+    connections: u64,
+    /// Nothing gets from the first to the second.
+    cuts: BTreeSet<(IpAddr, IpAddr)>,
+}
+
+#[derive(Default)]
+pub(crate) struct Listening {
+    process: u64,
+    pub(crate) arrived: VecDeque<Socket>,
+    pub(crate) waker: Option<Waker>,
+}
+
+/// One side of a connection.
+pub(crate) struct End {
+    /// Whose it is.
+    process: u64,
+    local: SocketAddr,
+    peer: SocketAddr,
+    /// On their way to this end, in order.
+    coming: VecDeque<Packet>,
+    /// How often the first of them was sent in vain.
+    resent: u32,
+    pub(crate) arrived: VecDeque<Bytes>,
+    /// Of both.
+    bytes: usize,
+    pub(crate) state: State,
+    pub(crate) reader: Option<Waker>,
+    /// Of who writes to this end, and waits for room.
+    pub(crate) writer: Option<Waker>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum State {
+    Open,
+    /// The other end says no more.
+    Finished,
+    /// Reads and writes fail.
+    Broken(ErrorKind),
+    /// Closed here. Who still sends is told so.
+    Closed,
+    /// Its machine is gone, and tells nobody.
+    Silent,
+}
+
+pub(crate) enum Packet {
+    Data(Bytes),
+    Finish,
+    Reset,
+}
+
+/// What peers hear of a process that is no more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ends {
+    /// The kernel closes what it had open.
+    Closed,
+    /// The machine went with it: half-open connections stay behind.
+    Silent,
+}
+
+impl End {
+    fn new(process: u64, local: SocketAddr, peer: SocketAddr) -> Self {
+        Self {
+            process,
+            local,
+            peer,
+            coming: VecDeque::new(),
+            resent: 0,
+            arrived: VecDeque::new(),
+            bytes: 0,
+            state: State::Open,
+            reader: None,
+            writer: None,
+        }
+    }
+
+    /// Takes what its reader has read out of account.
+    pub(crate) fn has_read(&mut self, bytes: usize) {
+        self.bytes -= bytes;
+        if let Some(writer) = self.writer.take() {
+            writer.wake();
+        }
+    }
+
+    /// Its own, and its peer's.
+    pub(crate) fn addresses(&self) -> (SocketAddr, SocketAddr) {
+        (self.local, self.peer)
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes >= WINDOW_BYTES && self.state != State::Closed
+    }
+}
+
+impl Network {
+    pub(crate) fn listen(&mut self, process: u64, address: SocketAddr) -> io::Result<()> {
+        if self.listening.contains_key(&address) {
+            return Err(ErrorKind::AddrInUse.into());
+        }
+        self.listening.insert(address, Listening { process, ..Listening::default() });
+        Ok(())
+    }
+
+    /// None if its process no longer listens.
+    pub(crate) fn listening(&mut self, process: u64, address: SocketAddr) -> Option<&mut Listening> {
+        self.listening.get_mut(&address).filter(|it| it.process == process)
+    }
+
+    pub(crate) fn stop_listening(&mut self, process: u64, address: SocketAddr) {
+        if self.listening(process, address).is_some() {
+            self.listening.remove(&address);
+        }
+    }
+
+    pub(crate) fn is_cut(&self, one: IpAddr, other: IpAddr) -> bool {
+        self.cuts.contains(&(one, other)) || self.cuts.contains(&(other, one))
+    }
+
+    /// A new connection, for the listener to accept. The number of the caller's end.
+    pub(crate) fn connect(&mut self, process: u64, from: IpAddr, to: SocketAddr) -> io::Result<u64> {
+        let number = 2 * self.connections;
+        let local = SocketAddr::new(from, 1024 + (self.connections % 60_000) as u16);
+        let listening = self.listening.get_mut(&to).ok_or(ErrorKind::ConnectionRefused)?;
+        listening.arrived.push_back(Socket { stream: Stream::Simulated(number + 1), peer: local, local: to });
+        listening.waker.take().into_iter().for_each(Waker::wake);
+        self.connections += 1;
+        self.ends.insert(number + 1, End::new(listening.process, to, local));
+        self.ends.insert(number, End::new(process, local, to));
+        Ok(number)
+    }
+
+    /// None once both ends are closed.
+    pub(crate) fn end(&mut self, number: u64) -> Option<&mut End> {
+        self.ends.get_mut(&number)
+    }
+
+    /// All that a process had open is closed, or left as it is.
+    pub(crate) fn abandon(&mut self, world: &World, process: u64, ends: Ends) {
+        self.listening.retain(|_, listening| listening.process != process);
+        let its = self.ends.iter().filter(|(_, end)| end.process == process);
+        let its: Vec<u64> = its.map(|(number, _)| *number).collect();
+        for number in its {
+            match ends {
+                Ends::Closed => self.close(world, number),
+                Ends::Silent => {
+                    self.ends.get_mut(&number).into_iter().for_each(|it| it.state = State::Silent)
+                }
+            }
+        }
+    }
+
+    /// Ends both directions. What was written before still arrives, unless something is left unread here.
+    pub(crate) fn close(&mut self, world: &World, number: u64) {
+        let Some(end) = self.ends.get_mut(&number) else { return };
+        if matches!(end.state, State::Closed | State::Silent) {
+            return;
+        }
+        let has_unread = !end.arrived.is_empty();
+        end.arrived.clear();
+        self.turn(number, State::Closed);
+        if self.ends.get(&(number ^ 1)).is_some_and(|peer| peer.state == State::Closed) {
+            self.ends.remove(&number);
+            self.ends.remove(&(number ^ 1));
+            return;
+        }
+        self.send(world, number ^ 1, if has_unread { Packet::Reset } else { Packet::Finish });
+    }
+
+    /// Whoever waits there, for bytes or for room, looks again.
+    fn turn(&mut self, number: u64, state: State) {
+        if let Some(end) = self.ends.get_mut(&number) {
+            end.state = state;
+            end.reader.take().into_iter().chain(end.writer.take()).for_each(Waker::wake);
+        }
+        let peer = self.ends.get_mut(&(number ^ 1));
+        peer.and_then(|peer| peer.writer.take()).into_iter().for_each(Waker::wake);
+    }
+
+    /// Puts something on its way to an end.
+    pub(crate) fn send(&mut self, world: &World, to: u64, packet: Packet) {
+        // What comes after bytes that were lost never arrives.
+        let Some(end) = self.ends.get_mut(&to).filter(|end| end.resent <= ATTEMPTS_MAX) else { return };
+        if let Packet::Data(bytes) = &packet {
+            end.bytes += bytes.len();
+        }
+        end.coming.push_back(packet);
+        if end.coming.len() == 1 {
+            deliver_after(world, to, travel_time(world));
+        }
+    }
+
+    /// The first packet on its way arrives, if it can.
+    fn deliver(&mut self, world: &World, to: u64) {
+        let Some(end) = self.ends.get_mut(&to) else { return };
+        if self.cuts.contains(&(end.peer.ip(), end.local.ip())) {
+            end.resent += 1;
+            if end.resent <= ATTEMPTS_MAX {
+                return deliver_after(world, to, RESEND * (1 << end.resent));
+            }
+            // The sender hears of it, and nobody else.
+            end.coming.clear();
+            if self.ends.get(&(to ^ 1)).is_some_and(|sender| sender.state != State::Closed) {
+                self.turn(to ^ 1, State::Broken(ErrorKind::TimedOut));
+            }
+            return;
+        }
+        end.resent = 0;
+        let Some(packet) = end.coming.pop_front() else { return };
+        if !end.coming.is_empty() {
+            deliver_after(world, to, Duration::from_micros(1 + world.below(100)));
+        }
+        self.arrive(world, to, packet);
+    }
+
+    fn arrive(&mut self, world: &World, to: u64, packet: Packet) {
+        let Some(end) = self.ends.get_mut(&to) else { return };
+        match (end.state, packet) {
+            (State::Open, Packet::Data(bytes)) => {
+                world.note(&bytes);
+                end.arrived.push_back(bytes);
+                end.reader.take().into_iter().for_each(Waker::wake);
+            }
+            (State::Open, Packet::Finish) => self.turn(to, State::Finished),
+            (State::Open | State::Finished, Packet::Reset) => {
+                end.arrived.clear();
+                self.turn(to, State::Broken(ErrorKind::ConnectionReset));
+            }
+            (State::Closed, Packet::Data(_)) => self.send(world, to ^ 1, Packet::Reset),
+            // The machine is back, and knows nothing of it.
+            (State::Silent, Packet::Data(_)) if self.listening.contains_key(&end.local) => {
+                self.send(world, to ^ 1, Packet::Reset);
+            }
+            _ => {}
+        }
+    }
+}
+
+impl World {
+    /// From now on nothing gets from one address to the other.
+    pub(crate) fn cut(&self, from: IpAddr, to: IpAddr) {
+        self.network().cuts.insert((from, to));
+    }
+
+    pub(crate) fn heal_network(&self) {
+        self.network().cuts.clear();
+    }
+
+    /// Breaks every connection to an address; both sides hear of it.
+    pub(crate) fn break_connections(&self, address: IpAddr) {
+        let mut network = self.network();
+        let its = network.ends.iter().filter(|(_, end)| end.local.ip() == address);
+        let its: Vec<u64> = its.map(|(number, _)| *number).collect();
+        for number in its {
+            network.arrive(self, number, Packet::Reset);
+            network.arrive(self, number ^ 1, Packet::Reset);
+        }
+    }
+}
+
+fn deliver_after(world: &World, to: u64, delay: Duration) {
+    let this = world.clone();
+    world.after(delay, move || this.network().deliver(&this, to));
+}
+
+/// Mostly soon, now and then late.
+pub(crate) fn travel_time(world: &World) -> Duration {
+    let us = if world.below(20) == 0 { world.below(20_000) } else { 20 + world.below(300) };
+    Duration::from_micros(us)
+}
+
+/// What a sender may have under way before its reader has read.
+const WINDOW_BYTES: usize = 128 << 10;
+/// Who gets no word to the other side gives up after so many attempts, each later than the one before.
+pub(crate) const ATTEMPTS_MAX: u32 = 8;
+pub(crate) const RESEND: Duration = Duration::from_millis(50);

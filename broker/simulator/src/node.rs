@@ -1,0 +1,142 @@
+//! A machine with one data directory, on which a broker is started, stopped and killed.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::rc::Rc;
+use std::time::Duration;
+
+use millstream::simulated::{Broker, begin_closing};
+use storage::disk::Disk;
+use storage::disk::memory::{MemoryDisk, Random};
+
+use crate::network::Ends;
+use crate::process::Process;
+use crate::slow_disk::{Pace, SlowDisk};
+use crate::world::World;
+
+pub(crate) struct Node {
+    world: World,
+    id: i32,
+    pub(crate) address: SocketAddr,
+    pub(crate) disk: MemoryDisk,
+    /// What an operation of the disk takes, mostly at most.
+    disk_us_max: u64,
+    settings: Vec<String>,
+    random: Random,
+    running: Option<(Rc<Process>, Broker)>,
+    clock_offset_ms: i64,
+}
+
+/// How a broker ends that nobody has asked to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Crash {
+    /// SIGKILL: what the kernel has stays.
+    Killed,
+    /// Of what is not on stable storage anything may be missing.
+    PowerCut,
+}
+
+const PORT: u16 = 9092;
+/// As fast as memory, as a good disk, as a bad one.
+const DISK_US_MAX: [u64; 3] = [0, 300, 5000];
+pub(crate) const DISK_BYTES: u64 = 1 << 30;
+
+impl Node {
+    pub(crate) fn new(world: &World, id: i32, settings: &[String]) -> Self {
+        let mut random = world.fork_random();
+        let address = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, id as u8)), PORT);
+        let disk = MemoryDisk::new(random.any());
+        disk.set_capacity(DISK_BYTES);
+        let own = [format!("node.id={id}"), format!("listeners=PLAINTEXT://{address}")];
+        let settings = own.into_iter().chain(settings.iter().cloned()).collect();
+        let disk_us_max = DISK_US_MAX[random.below(DISK_US_MAX.len() as u64) as usize];
+        Self {
+            world: world.clone(),
+            id,
+            address,
+            disk,
+            disk_us_max,
+            settings,
+            random,
+            running: None,
+            clock_offset_ms: 0,
+        }
+    }
+
+    /// Starts the broker, which may have another number of cores each time.
+    pub(crate) fn start(&mut self, cores: usize) {
+        assert!(self.running.is_none(), "it runs already");
+        self.world.tell(format_args!("broker {}: starts with {cores} cores", self.id));
+        let broker = Broker::new(self.settings.clone(), cores, &self.disk, &mut self.random);
+        let broker = broker.unwrap_or_else(|error| panic!("broker {} cannot start: {error}", self.id));
+        let pace = Pace { world: self.world.clone(), us_max: self.disk_us_max };
+        let disk: Rc<dyn Disk> = Rc::new(SlowDisk { disk: self.disk.clone(), pace });
+        let name = format!("broker {}", self.id);
+        let process = Process::start(&self.world, &name, self.address.ip(), cores, &[disk]);
+        process.set_clock_offset_ms(self.clock_offset_ms);
+        for core in 0..cores {
+            process.run(core, broker.core());
+        }
+        self.running = Some((process, broker));
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        self.running.as_ref().is_some_and(|(_, broker)| broker.is_open())
+    }
+
+    /// Notices that the broker has ended, or was refused.
+    pub(crate) fn look_after(&mut self) {
+        let Some((process, broker)) = &self.running else { return };
+        let refused = broker.started().and_then(Result::err);
+        if let Some(why) = &refused {
+            self.world.tell(format_args!("broker {}: the start is refused: {why}", self.id));
+        }
+        if refused.is_some() || process.has_exited() || process.has_returned() {
+            self.crash(Crash::Killed);
+        }
+    }
+
+    /// It is gone at once; the next start finds what its disk has left.
+    pub(crate) fn crash(&mut self, crash: Crash) {
+        let Some((process, _)) = self.running.take() else { return };
+        self.world.tell(format_args!("broker {}: is gone, {crash:?}", self.id));
+        let seed = self.random.any();
+        let (disk, ends) = match crash {
+            Crash::Killed => (self.disk.kill(seed), Ends::Closed),
+            Crash::PowerCut => (self.disk.crash(seed), Ends::Silent),
+        };
+        process.kill(ends);
+        self.disk = disk;
+    }
+
+    /// As SIGTERM does. True if it had ended within `patience`.
+    pub(crate) fn stop(&mut self, patience: Duration) -> bool {
+        let Some((process, broker)) = self.running.as_ref() else { return true };
+        self.world.tell(format_args!("broker {}: is told to stop", self.id));
+        if !broker.is_open() {
+            self.crash(Crash::Killed);
+            return true;
+        }
+        for core in 0..process.cores() {
+            process.on(core, begin_closing);
+        }
+        let process = process.clone();
+        let has_ended = self.world.run_until(patience, || process.has_returned());
+        if has_ended {
+            self.crash(Crash::Killed);
+        }
+        has_ended
+    }
+
+    /// Its wall clock jumps.
+    pub(crate) fn set_clock_offset_ms(&mut self, offset_ms: i64) {
+        self.world.tell(format_args!("broker {}: clock is {offset_ms} ms off", self.id));
+        self.clock_offset_ms = offset_ms;
+        if let Some((process, _)) = &self.running {
+            process.set_clock_offset_ms(offset_ms);
+        }
+    }
+}

@@ -1,0 +1,301 @@
+//! A process of a simulated machine: cores that are polled in turn, each with its own host, and an end that nobody expects.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use millstream::simulated::Here;
+use reactor::host::set_host;
+use reactor::{Conn, Host, Job, Listener, Load, Socket, Stream};
+use storage::disk::memory::{Executor, Random, pause};
+use storage::disk::{Class, Disk, LocalFuture};
+
+use crate::connection::{self, Connected, Listened};
+use crate::network::Ends;
+use crate::told;
+use crate::world::World;
+
+/// When every simulated clock begins: some day in 2026.
+const BEGIN_MS: i64 = 1_780_000_000_000;
+
+pub(crate) struct Process {
+    name: Rc<str>,
+    pub(crate) address: IpAddr,
+    pub(crate) number: u64,
+    world: World,
+    cores: Vec<Core>,
+    random: RefCell<Random>,
+    /// How far its wall clock is from the true time.
+    clock_offset_ms: Cell<i64>,
+    is_over: Cell<bool>,
+    /// Cores whose main has returned.
+    returned: Cell<usize>,
+    /// It ended itself.
+    has_exited: Cell<bool>,
+}
+
+struct Core {
+    executor: Executor,
+    /// Jobs sent to it, by sender: their order is kept, that between senders is anybody's guess.
+    mail: RefCell<Vec<VecDeque<Job>>>,
+    here: RefCell<Here>,
+    disks: RefCell<Vec<Rc<dyn Disk>>>,
+}
+
+/// What a process unwinds with that ends itself.
+struct Exit;
+
+impl Process {
+    /// One that does nothing yet.
+    pub(crate) fn start(
+        world: &World,
+        name: &str,
+        address: IpAddr,
+        cores: usize,
+        disks: &[Rc<dyn Disk>],
+    ) -> Rc<Self> {
+        let mut random = world.fork_random();
+        let mut core = || Core {
+            executor: Executor::new(random.any()),
+            mail: RefCell::new((0..cores).map(|_| VecDeque::new()).collect()),
+            here: RefCell::default(),
+            disks: RefCell::new(disks.to_vec()),
+        };
+        let all = (0..cores).map(|_| core()).collect();
+        let process = Rc::new(Self {
+            name: Rc::from(name),
+            address,
+            number: random.any(),
+            world: world.clone(),
+            cores: all,
+            random: RefCell::new(random),
+            clock_offset_ms: Cell::new(0),
+            is_over: Cell::new(false),
+            returned: Cell::new(0),
+            has_exited: Cell::new(false),
+        });
+        world.add(process.clone());
+        process
+    }
+
+    pub(crate) fn spawn(self: &Rc<Self>, core: usize, task: impl Future<Output = ()> + 'static) {
+        self.cores[core].executor.spawn(task);
+    }
+
+    /// Runs what is the core's main: when all have returned, the process has done its work.
+    pub(crate) fn run(self: &Rc<Self>, core: usize, main: impl Future<Output = ()> + 'static) {
+        let process = Rc::downgrade(self);
+        self.spawn(core, async move {
+            main.await;
+            if let Some(process) = process.upgrade() {
+                process.returned.set(process.returned.get() + 1);
+            }
+        });
+    }
+
+    pub(crate) fn has_returned(&self) -> bool {
+        self.returned.get() == self.cores.len()
+    }
+
+    /// Does something on a core, with all that is the core's own in place.
+    pub(crate) fn on<R>(self: &Rc<Self>, core: usize, work: impl FnOnce() -> R) -> R {
+        let seat = Seat { process: Rc::downgrade(self), core, world: self.world.clone() };
+        set_host(Rc::new(seat));
+        told::set_who(&self.name);
+        let here = &self.cores[core].here;
+        here.borrow_mut().swap();
+        let done = catch_unwind(AssertUnwindSafe(work));
+        here.borrow_mut().swap();
+        done.unwrap_or_else(|panic| resume_unwind(panic))
+    }
+
+    pub(crate) fn cores(&self) -> usize {
+        self.cores.len()
+    }
+
+    /// It can go on at once.
+    pub(crate) fn is_ready(&self, core: usize) -> bool {
+        let core = &self.cores[core];
+        let has_mail = core.mail.borrow().iter().any(|mail| !mail.is_empty());
+        !self.is_over.get() && (has_mail || !core.executor.is_idle())
+    }
+
+    /// Runs one job, or polls one task.
+    pub(crate) fn turn(self: &Rc<Self>, core: usize) {
+        let job = self.next_job(core);
+        let turn = || match job {
+            Some(job) => job(),
+            None => _ = self.cores[core].executor.step(),
+        };
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.on(core, turn))) {
+            if !panic.is::<Exit>() {
+                resume_unwind(panic);
+            }
+            self.has_exited.set(true);
+            self.is_over.set(true);
+        }
+    }
+
+    fn next_job(&self, core: usize) -> Option<Job> {
+        let core = &self.cores[core];
+        let mut mail = core.mail.borrow_mut();
+        let mut random = self.random.borrow_mut();
+        let senders: Vec<usize> = (0..mail.len()).filter(|sender| !mail[*sender].is_empty()).collect();
+        if senders.is_empty() || (!core.executor.is_idle() && random.one_in(2)) {
+            return None;
+        }
+        mail[senders[random.below(senders.len() as u64) as usize]].pop_front()
+    }
+
+    pub(crate) fn has_exited(&self) -> bool {
+        self.has_exited.get()
+    }
+
+    /// Its wall clock is set.
+    pub(crate) fn set_clock_offset_ms(&self, offset_ms: i64) {
+        self.clock_offset_ms.set(offset_ms);
+    }
+
+    /// Ends it wherever it is. `ends`: what its peers hear of that.
+    pub(crate) fn kill(self: &Rc<Self>, ends: Ends) {
+        self.is_over.set(true);
+        self.world.remove(self);
+        self.world.network().abandon(&self.world, self.number, ends);
+        for core in 0..self.cores.len() {
+            self.on(core, || {
+                self.cores[core].executor.kill();
+                let jobs: Vec<_> =
+                    self.cores[core].mail.borrow_mut().iter_mut().map(std::mem::take).collect();
+                drop(jobs);
+            });
+            drop(self.cores[core].here.take());
+            self.cores[core].disks.take();
+        }
+    }
+}
+
+/// A core's host. It does not keep its process, which keeps all that has a host.
+struct Seat {
+    process: Weak<Process>,
+    core: usize,
+    world: World,
+}
+
+impl Seat {
+    fn process(&self) -> Rc<Process> {
+        self.process.upgrade().expect("a process outlives what it runs")
+    }
+}
+
+impl Host for Seat {
+    fn core(&self) -> usize {
+        self.core
+    }
+
+    fn cores(&self) -> usize {
+        self.process().cores.len()
+    }
+
+    fn now_ns(&self) -> u64 {
+        self.world.now_ns()
+    }
+
+    fn wall_ms(&self) -> i64 {
+        BEGIN_MS + (self.world.now_ns() / 1_000_000) as i64 + self.process().clock_offset_ms.get()
+    }
+
+    fn random(&self) -> u64 {
+        self.process().random.borrow_mut().any()
+    }
+
+    fn sleep(&self, duration: Duration) -> LocalFuture<'static, ()> {
+        Box::pin(self.world.sleep(duration))
+    }
+
+    fn spawn(&self, _class: Class, task: LocalFuture<'static, ()>) {
+        let process = self.process();
+        // What a dying process begins is never done.
+        if !process.is_over.get() {
+            process.cores[self.core].executor.spawn(task);
+        }
+    }
+
+    fn breathe(&self) -> LocalFuture<'static, ()> {
+        Box::pin(pause(1))
+    }
+
+    fn send(&self, core: usize, job: Job) -> bool {
+        let process = self.process();
+        if process.is_over.get() {
+            return false;
+        }
+        let was_waiting = !process.is_ready(core);
+        process.cores[core].mail.borrow_mut()[self.core].push_back(job);
+        was_waiting
+    }
+
+    fn offload(&self, work: Job) -> LocalFuture<'static, ()> {
+        let (process, world) = (self.process(), self.world.clone());
+        let done = Rc::new(Cell::new(false));
+        let is_done = done.clone();
+        let patience = Duration::from_nanos(world.below(OFFLOADED_NS_MAX));
+        world.after(patience, move || {
+            if !process.is_over.get() {
+                work();
+                done.set(true);
+            }
+        });
+        Box::pin(async move {
+            world.sleep(patience).await;
+            while !is_done.get() {
+                pause(1).await;
+            }
+        })
+    }
+
+    fn listen(&self, address: SocketAddr, _backlog: i32) -> io::Result<Rc<dyn Listener>> {
+        let process = self.process();
+        if address.ip() != process.address {
+            return Err(io::ErrorKind::AddrNotAvailable.into());
+        }
+        self.world.network().listen(process.number, address)?;
+        Ok(Rc::new(Listened { world: self.world.clone(), process: process.number, address }))
+    }
+
+    fn connect(&self, address: SocketAddr) -> LocalFuture<'static, io::Result<Rc<dyn Conn>>> {
+        let process = self.process();
+        Box::pin(connection::connect(self.world.clone(), process.number, process.address, address))
+    }
+
+    fn adopt(&self, socket: Socket) -> io::Result<Rc<dyn Conn>> {
+        match socket.stream {
+            Stream::Simulated(end) => Ok(Connected::open(&self.world, end)),
+            Stream::Kernel(_) => Err(io::ErrorKind::Unsupported.into()),
+        }
+    }
+
+    fn connections_max(&self) -> usize {
+        CONNECTIONS_MAX
+    }
+
+    fn disks(&self) -> Vec<Rc<dyn Disk>> {
+        self.process().cores[self.core].disks.borrow().clone()
+    }
+
+    fn load(&self) -> Load {
+        let mailbox = self.process().cores[self.core].mail.borrow().iter().map(VecDeque::len).sum();
+        Load { mailbox, ..Load::default() }
+    }
+
+    fn exit(&self, _status: i32) -> ! {
+        resume_unwind(Box::new(Exit))
+    }
+}
+
+const CONNECTIONS_MAX: usize = 1000;
+/// How long a helper thread may take for its work.
+const OFFLOADED_NS_MAX: u64 = 3_000_000;

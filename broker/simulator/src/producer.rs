@@ -1,0 +1,154 @@
+//! A producer that waits for every acknowledgement, and sends again what got none.
+
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use protocol::error_code::ErrorCode;
+use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, ProduceResponse};
+use protocol::records::batch::BatchHeader;
+use protocol::records::builder::BatchBuilder;
+use reactor::host;
+use storage::disk::memory::Random;
+
+use crate::client::{Client, PATIENCE};
+use crate::history::{History, Value};
+
+pub(crate) struct Producer {
+    pub(crate) number: u32,
+    pub(crate) brokers: Rc<[SocketAddr]>,
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    /// Without, it has one batch under way at a time, and a retry may write it twice.
+    pub(crate) is_idempotent: bool,
+    pub(crate) random: Random,
+    pub(crate) history: Rc<History>,
+    /// It is to send no more than it has begun.
+    pub(crate) is_over: Rc<Cell<bool>>,
+}
+
+/// Sent until it is acknowledged, always the same.
+struct Batch {
+    first: u32,
+    count: u32,
+    bytes: Bytes,
+}
+
+/// Kafka: a broker remembers so many batches of a producer.
+const UNDER_WAY_MAX: u64 = 5;
+const PRODUCE: i16 = 9;
+const INIT_PRODUCER_ID: i16 = 4;
+
+impl Producer {
+    pub(crate) async fn run(mut self) {
+        let id = if self.is_idempotent { self.introduce().await } else { (-1, -1) };
+        let under_way_max = if self.is_idempotent { 1 + self.random.below(UNDER_WAY_MAX) } else { 1 };
+        let (mut waiting, mut next) = (VecDeque::new(), 0);
+        while !(self.is_over.get() && waiting.is_empty()) {
+            // Whatever broke, all that is not acknowledged is sent again, in its order.
+            let delivered = self.deliver(id, under_way_max as usize, &mut waiting, &mut next).await;
+            tracing::debug!(producer = self.number, waiting = waiting.len(), ?delivered);
+            host().sleep(Duration::from_millis(self.random.below(200))).await;
+        }
+    }
+
+    async fn introduce(&mut self) -> (i64, i16) {
+        loop {
+            let request = InitProducerIdRequest {
+                transactional_id: None,
+                transaction_timeout_ms: 60_000,
+                ..InitProducerIdRequest::default()
+            };
+            let asked = async {
+                let mut client = Client::connect_to_any(&self.brokers, "producer").await?;
+                client.ask::<_, InitProducerIdResponse>(INIT_PRODUCER_ID, &request).await
+            };
+            let answer = asked.await;
+            tracing::debug!(producer = self.number, ?answer);
+            match answer {
+                Ok(answer) if answer.error_code == 0 => return (answer.producer_id, answer.producer_epoch),
+                Ok(answer) => assert!(ErrorCode(answer.error_code).is_retriable(), "no producer id"),
+                Err(_) => {}
+            }
+            host().sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    /// Goes on until the connection breaks, the broker refuses, or all is said.
+    async fn deliver(
+        &mut self,
+        id: (i64, i16),
+        under_way_max: usize,
+        waiting: &mut VecDeque<Batch>,
+        next: &mut u32,
+    ) -> io::Result<()> {
+        let place = (&*self.topic, self.partition);
+        let mut client = Client::connect_to_leader(&self.brokers, place, "producer").await?;
+        for batch in waiting.iter() {
+            client.send(PRODUCE, &self.request(batch)).await?;
+        }
+        loop {
+            // Kafka: who is not known yet may begin anywhere. So in a cluster a second batch could get ahead of a first one that was
+            // refused before it came to a log: for want of replicas, or by a broker that had not heard of the topic.
+            let is_known = self.brokers.len() == 1 || waiting.front().map_or(*next, |first| first.first) > 0;
+            let under_way_max = if is_known { under_way_max } else { 1 };
+            while waiting.len() < under_way_max && !self.is_over.get() {
+                let batch = self.batch(id, *next);
+                *next += batch.count;
+                waiting.push_back(batch);
+                client.send(PRODUCE, &self.request(&waiting[waiting.len() - 1])).await?;
+                if self.random.one_in(3) {
+                    host().sleep(Duration::from_micros(self.random.below(30_000))).await;
+                }
+            }
+            let Some(first) = waiting.front() else { return Ok(()) };
+            let answer: ProduceResponse = client.receive(PATIENCE).await?;
+            let answer = &answer.responses[0].partition_responses[0];
+            let error = ErrorCode(answer.error_code);
+            tracing::debug!(producer = self.number, first.first, first.count, answer.base_offset, %error);
+            match error {
+                ErrorCode::NONE => self.acknowledged(first, answer.base_offset),
+                ErrorCode::DUPLICATE_SEQUENCE_NUMBER => {}
+                error if error.is_retriable() => return Err(io::Error::other(error.to_string())),
+                error => panic!("producer {} is refused: {error}, {:?}", self.number, answer.error_message),
+            }
+            waiting.pop_front();
+        }
+    }
+
+    fn acknowledged(&self, batch: &Batch, base_offset: i64) {
+        for at in 0..batch.count {
+            let value = Value { producer: self.number, number: batch.first + at };
+            self.history.learn(self.partition, base_offset + i64::from(at), value);
+        }
+    }
+
+    fn batch(&mut self, (producer_id, producer_epoch): (i64, i16), first: u32) -> Batch {
+        let base_sequence = if self.is_idempotent { first as i32 } else { -1 };
+        let header = BatchHeader { producer_id, producer_epoch, base_sequence, ..BatchHeader::default() };
+        let mut builder = BatchBuilder::new(header);
+        let count = 1 + self.random.below(4) as u32;
+        for number in first..first + count {
+            let padding = match self.random.below(20) {
+                0 => self.random.below(12_000),
+                _ => self.random.below(200),
+            };
+            let mut value = [self.number.to_be_bytes(), number.to_be_bytes()].concat();
+            value.resize(value.len() + padding as usize, b'.');
+            builder.append(host().wall_ms(), None, Some(&value), &[]).expect("a small batch");
+        }
+        Batch { first, count, bytes: builder.build().expect("a small batch").into() }
+    }
+
+    fn request(&self, batch: &Batch) -> ProduceRequest {
+        let partition_data =
+            vec![PartitionProduceData { index: self.partition, records: Some(batch.bytes.clone()) }];
+        let topic = TopicProduceData { name: self.topic.clone(), partition_data, ..Default::default() };
+        ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 3000, topic_data: vec![topic] }
+    }
+}

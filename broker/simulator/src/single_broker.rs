@@ -1,0 +1,158 @@
+//! One broker, its clients, and all that can happen to them.
+
+use std::time::Duration;
+
+use storage::disk::memory::Random;
+
+use crate::clients::Clients;
+use crate::history::History;
+use crate::network::Ends;
+use crate::node::{Crash, DISK_BYTES, Node};
+use crate::told;
+use crate::world::World;
+
+/// Clients that are still not done after that are stuck.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+struct Run {
+    world: World,
+    random: Random,
+    node: Node,
+    clients: Clients,
+}
+
+/// One run of one seed. Returns a number that is the same whenever the seed is.
+///
+/// # Panics
+/// If a promise is broken.
+pub fn run(seed: u64, is_told: bool) -> u64 {
+    if is_told { told::aloud(|| run_once(seed, true)) } else { run_once(seed, false) }
+}
+
+fn run_once(seed: u64, is_told: bool) -> u64 {
+    let mut run = Run::new(World::new(seed, is_told));
+    run.start();
+    run.clients.create_topic(run.node.address, 1, &[]);
+    run.clients.begin(&mut run.random);
+    for _ in 0..3 + run.random.below(12) {
+        run.something_happens();
+        run.keep_running();
+    }
+    run.end();
+    run.world.digest()
+}
+
+impl Run {
+    fn new(world: World) -> Self {
+        let mut random = world.fork_random();
+        let node = Node::new(&world, 1, &settings(&mut random));
+        let partitions = 1 + random.below(3) as i32;
+        let clients = Clients::new(&world, &[node.address], partitions, History::of_one_broker());
+        Self { world, random, node, clients }
+    }
+
+    fn start(&mut self) {
+        let cores = 1 + self.random.below(3) as usize;
+        self.node.start(cores);
+    }
+
+    /// Starts the broker again if it has ended, or was refused.
+    fn keep_running(&mut self) {
+        self.node.look_after();
+        if !self.node.is_running() {
+            self.start();
+        }
+    }
+
+    fn something_happens(&mut self) {
+        let (broker, clients) = (self.node.address.ip(), self.clients.process.address);
+        match self.random.below(16) {
+            0..4 => self.go_on(),
+            4..7 => self.node.crash(Crash::Killed),
+            7..10 => self.node.crash(Crash::PowerCut),
+            10 => {
+                let patience = Duration::from_secs(self.random.below(40));
+                self.node.stop(patience);
+            }
+            11 => {
+                self.world.tell(format_args!("the disk is full"));
+                self.node.disk.set_capacity(0);
+            }
+            12 => {
+                self.world.tell(format_args!("all connections break"));
+                self.world.break_connections(broker);
+            }
+            13 => {
+                self.world.tell(format_args!("the broker is not heard"));
+                self.world.cut(broker, clients);
+            }
+            14 => {
+                self.world.tell(format_args!("nobody reaches the broker"));
+                self.world.cut(clients, broker);
+            }
+            _ => {
+                let offset_ms = self.random.below(7_200_000) as i64 - 3_600_000;
+                self.node.set_clock_offset_ms(offset_ms);
+            }
+        }
+        if self.node.is_running() {
+            self.go_on();
+        } else {
+            self.world.run_for(Duration::from_millis(self.random.below(500)));
+        }
+        if self.random.one_in(2) {
+            self.heal();
+        }
+    }
+
+    /// For some steps, so that what comes next comes in the midst of something, or for some time.
+    fn go_on(&mut self) {
+        if self.random.one_in(3) {
+            self.world.run_for(Duration::from_millis(self.random.below(3000)));
+        } else {
+            self.world.run_steps(self.random.below(3000));
+        }
+    }
+
+    fn heal(&mut self) {
+        self.world.heal_network();
+        self.node.disk.set_capacity(DISK_BYTES);
+    }
+
+    /// With everything healed all clients get done, and the logs have what they were told.
+    fn end(&mut self) {
+        self.heal();
+        self.clients.finish();
+        self.world.tell(format_args!("all is well again"));
+        let until_ns = self.world.now_ns() + PATIENCE.as_nanos() as u64;
+        while !self.clients.are_done_within(Duration::from_secs(1)) {
+            self.keep_running();
+            assert!(self.world.now_ns() < until_ns, "clients are stuck");
+        }
+        self.clients.check(self.node.address);
+        match self.random.below(3) {
+            0 => assert!(self.node.stop(PATIENCE), "the broker does not stop"),
+            1 => self.node.crash(Crash::PowerCut),
+            _ => self.node.crash(Crash::Killed),
+        }
+        self.start();
+        self.clients.check(self.node.address);
+        self.clients.process.kill(Ends::Closed);
+        self.node.crash(Crash::Killed);
+    }
+}
+
+/// Small enough for many runs a second, and of many kinds.
+pub(crate) fn settings(random: &mut Random) -> Vec<String> {
+    let commit_log_bytes = [0, 128 << 10, 1 << 20][random.below(3) as usize];
+    let segment_bytes = [1 << 20, 2 << 20, 1 << 30][random.below(3) as usize];
+    [
+        format!("commit_log_bytes={commit_log_bytes}"),
+        format!("log.segment.bytes={segment_bytes}"),
+        "offsets.topic.num.partitions=2".to_owned(),
+        "transaction.state.log.num.partitions=2".to_owned(),
+        "tail_cache_bytes=1048576".to_owned(),
+        "reserve_bytes=1048576".to_owned(),
+    ]
+    .into()
+}

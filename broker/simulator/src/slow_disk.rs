@@ -1,0 +1,119 @@
+//! A disk in memory whose operations take time. What is written is under way for all of it, and may be torn.
+
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use storage::buffer::Buffer;
+use storage::disk::memory::MemoryDisk;
+use storage::disk::{Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync};
+
+use crate::world::World;
+
+#[derive(Clone)]
+pub(crate) struct SlowDisk {
+    pub(crate) disk: MemoryDisk,
+    pub(crate) pace: Pace,
+}
+
+/// How long an operation takes: mostly up to so much, and now and then as long as a disk that is about to fail.
+#[derive(Clone)]
+pub(crate) struct Pace {
+    pub(crate) world: World,
+    pub(crate) us_max: u64,
+}
+
+const HANGS_ONE_IN: u64 = 2000;
+const HANG_US_MAX: u64 = 3_000_000;
+
+impl Pace {
+    /// The operation has begun; it goes on when its time has come.
+    fn take<'a, T: 'a>(&self, begun: LocalFuture<'a, io::Result<T>>) -> LocalFuture<'a, io::Result<T>> {
+        if self.us_max == 0 {
+            return begun;
+        }
+        let hangs = self.world.below(HANGS_ONE_IN) == 0;
+        let us = self.world.below(if hangs { HANG_US_MAX } else { self.us_max });
+        let over = self.world.sleep(Duration::from_micros(us));
+        Box::pin(async move {
+            over.await;
+            begun.await
+        })
+    }
+}
+
+impl Disk for SlowDisk {
+    fn buffer(&self, bytes: usize) -> Buffer {
+        self.disk.buffer(bytes)
+    }
+
+    fn open(&self, path: &str, mode: Mode) -> LocalFuture<'_, io::Result<Rc<dyn File>>> {
+        let opening = self.pace.take(self.disk.open(path, mode));
+        Box::pin(async move {
+            let file = opening.await?;
+            Ok(Rc::new(SlowFile { file, pace: self.pace.clone() }) as Rc<dyn File>)
+        })
+    }
+
+    fn list(&self, path: &str) -> LocalFuture<'_, io::Result<Vec<Entry>>> {
+        self.pace.take(self.disk.list(path))
+    }
+
+    fn create_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
+        self.pace.take(self.disk.create_dir(path))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> LocalFuture<'_, io::Result<()>> {
+        self.pace.take(self.disk.rename(from, to))
+    }
+
+    fn remove(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
+        self.pace.take(self.disk.remove(path))
+    }
+
+    fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
+        self.pace.take(self.disk.sync_dir(path))
+    }
+
+    fn space(&self) -> io::Result<Space> {
+        self.disk.space()
+    }
+}
+
+struct SlowFile {
+    file: Rc<dyn File>,
+    pace: Pace,
+}
+
+impl File for SlowFile {
+    fn read_at(&self, position: u64, bytes: usize, class: Class) -> LocalFuture<'_, io::Result<Bytes>> {
+        self.pace.take(self.file.read_at(position, bytes, class))
+    }
+
+    fn write_at(
+        &self,
+        position: u64,
+        data: Bytes,
+        sync: Sync,
+        class: Class,
+    ) -> LocalFuture<'_, io::Result<()>> {
+        self.pace.take(self.file.write_at(position, data, sync, class))
+    }
+
+    fn sync(&self) -> LocalFuture<'_, io::Result<()>> {
+        self.pace.take(self.file.sync())
+    }
+
+    fn allocate(&self, position: u64, bytes: u64) -> LocalFuture<'_, io::Result<()>> {
+        self.pace.take(self.file.allocate(position, bytes))
+    }
+
+    fn truncate(&self, bytes: u64) -> LocalFuture<'_, io::Result<()>> {
+        self.pace.take(self.file.truncate(bytes))
+    }
+
+    fn len(&self) -> LocalFuture<'_, io::Result<u64>> {
+        self.pace.take(self.file.len())
+    }
+}

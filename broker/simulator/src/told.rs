@@ -1,0 +1,44 @@
+//! A run that is told aloud: the brokers' own log lines stand among the steps, in virtual time.
+
+use std::cell::RefCell;
+use std::fmt;
+use std::rc::Rc;
+
+use reactor::host;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::time::FormatTime;
+use tracing_subscriber::util::SubscriberInitExt;
+
+thread_local! {
+    /// Whose turn it is.
+    static WHO: RefCell<Rc<str>> = RefCell::new(Rc::from(""));
+}
+
+pub(crate) fn set_who(name: &Rc<str>) {
+    WHO.set(name.clone());
+}
+
+struct VirtualTime;
+
+impl FormatTime for VirtualTime {
+    fn format_time(&self, line: &mut Writer<'_>) -> fmt::Result {
+        let who = WHO.with_borrow(Rc::clone);
+        write!(line, "{} {who}/{}:", clock(host().now_ns()), host().core())
+    }
+}
+
+/// Seconds since the beginning.
+pub(crate) fn clock(now_ns: u64) -> String {
+    format!("{:12.6}", now_ns as f64 / 1e9)
+}
+
+/// Does something, with all that is logged meanwhile on standard error.
+pub(crate) fn aloud<T>(work: impl FnOnce() -> T) -> T {
+    let lines = tracing_subscriber::fmt()
+        .with_timer(VirtualTime)
+        .with_writer(std::io::stderr)
+        .with_ansi(false)
+        .with_max_level(tracing_subscriber::filter::LevelFilter::DEBUG);
+    let _until_done = lines.finish().set_default();
+    work()
+}

@@ -1,0 +1,62 @@
+//! Hundreds of runs, each from its seed.
+//!
+//! `MILLSTREAM_SEED=n` runs one seed again and tells its story, `MILLSTREAM_SEEDS_TIMES=n` runs so many times as many.
+
+use std::panic::catch_unwind;
+
+use simulator::{single_broker, three_brokers};
+
+/// The same seed is the same run, and has the same number.
+type Scenario = fn(u64, bool) -> u64;
+
+const SINGLE_BROKER_SEEDS: u64 = 200;
+const THREE_BROKERS_SEEDS: u64 = 60;
+
+fn number(variable: &str) -> Option<u64> {
+    std::env::var(variable).ok().and_then(|text| text.parse().ok())
+}
+
+/// Split, so that the cores share the work.
+fn run_seeds(run: Scenario, seeds: u64, half: u64) {
+    if let Some(seed) = number("MILLSTREAM_SEED") {
+        if seed % 2 == half {
+            run(seed, true);
+        }
+        return;
+    }
+    for seed in (half..seeds * number("MILLSTREAM_SEEDS_TIMES").unwrap_or(1)).step_by(2) {
+        if catch_unwind(|| run(seed, false)).is_err() {
+            // The same once more, this time aloud.
+            let _ = catch_unwind(|| run(seed, true));
+            panic!("run it again with MILLSTREAM_SEED={seed}");
+        }
+    }
+}
+
+#[test]
+fn one_broker_keeps_its_promises_even_seeds() {
+    run_seeds(single_broker::run, SINGLE_BROKER_SEEDS, 0);
+}
+
+#[test]
+fn one_broker_keeps_its_promises_odd_seeds() {
+    run_seeds(single_broker::run, SINGLE_BROKER_SEEDS, 1);
+}
+
+#[test]
+fn three_brokers_keep_their_promises_even_seeds() {
+    run_seeds(three_brokers::run, THREE_BROKERS_SEEDS, 0);
+}
+
+#[test]
+fn three_brokers_keep_their_promises_odd_seeds() {
+    run_seeds(three_brokers::run, THREE_BROKERS_SEEDS, 1);
+}
+
+#[test]
+fn one_seed_is_one_run() {
+    for seed in 0..4 {
+        assert_eq!(single_broker::run(seed, false), single_broker::run(seed, false), "seed {seed}");
+        assert_eq!(three_brokers::run(seed, false), three_brokers::run(seed, false), "seed {seed}");
+    }
+}

@@ -1,0 +1,93 @@
+//! HTTP over TLS. Handshakes run side by side, so that one that stands still holds up nobody.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::serve::Listener;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{interval, timeout};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use crate::config::values::Values;
+use crate::shard::keys::ssl_settings;
+use crate::transport::key::Key;
+use crate::transport::stores::StoreError;
+
+/// As the names of settings have it.
+const LISTENER: &str = "http";
+const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// Connections that have their keys and are not taken yet.
+const SHAKEN_MAX: usize = 16;
+
+/// Handshakes at a time: each has a descriptor, which logs need, too. Who comes next waits in the kernel.
+const SHAKING_MAX: usize = 100;
+
+type Shaken = (TlsStream<TcpStream>, SocketAddr);
+
+pub(super) struct Encrypted {
+    shaken: mpsc::Receiver<Shaken>,
+    address: SocketAddr,
+}
+
+/// It blocks.
+pub(super) fn key(values: &Values) -> Result<Key, StoreError> {
+    let missing =
+        || StoreError::Setting("ssl.keystore.location", "HTTP needs a key to be encrypted".to_owned());
+    Key::read(ssl_settings(values, LISTENER)?)?.ok_or_else(missing)
+}
+
+impl Encrypted {
+    pub(super) fn new(listener: TcpListener, key: Key, values: Values) -> io::Result<Self> {
+        let address = listener.local_addr()?;
+        let (say, shaken) = mpsc::channel(SHAKEN_MAX);
+        tokio::spawn(accept(listener, key, values, say));
+        Ok(Self { shaken, address })
+    }
+}
+
+impl Listener for Encrypted {
+    type Io = TlsStream<TcpStream>;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> Shaken {
+        self.shaken.recv().await.expect("the accepting task goes on as long as there is somebody to tell")
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.address)
+    }
+}
+
+async fn accept(listener: TcpListener, mut key: Key, values: Values, say: mpsc::Sender<Shaken>) {
+    let (mut looking, shaking) = (interval(LOOK_EVERY), Arc::new(Semaphore::new(SHAKING_MAX)));
+    loop {
+        tokio::select! {
+            accepted = listener.accept() => match accepted {
+                Ok((stream, peer)) => {
+                    let turn = shaking.clone().acquire_owned().await;
+                    let (acceptor, say) = (TlsAcceptor::from(key.server.clone()), say.clone());
+                    tokio::spawn(async move {
+                        let _turn = turn;
+                        match timeout(HANDSHAKE_MAX, acceptor.accept(stream)).await {
+                            Ok(Ok(stream)) => _ = say.send((stream, peer)).await,
+                            Ok(Err(error)) => tracing::info!(%peer, %error, "no TLS with this client of HTTP"),
+                            Err(_) => {}
+                        }
+                    });
+                }
+                // Out of descriptors, most likely.
+                Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
+            },
+            _ = looking.tick() => match ssl_settings(&values, LISTENER).and_then(|settings| key.renew(settings)) {
+                Ok(false) => {}
+                Ok(true) => tracing::info!("HTTP has new keys"),
+                Err(error) => tracing::error!(%error, "new keys cannot be used for HTTP; the old ones stay"),
+            },
+        }
+    }
+}

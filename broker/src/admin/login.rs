@@ -1,0 +1,100 @@
+//! Who reads the metrics: a user of the cluster, by name and password (HTTP's Basic), who may describe the cluster.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use axum::extract::connect_info::Connected;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::serve::IncomingStream;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use cluster::access::{Asker, Operation, Principal, Resource};
+use reactor::Handle;
+use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
+
+use super::encrypted::Encrypted;
+use crate::security::scram::{Credential, Hash};
+use crate::shard::here;
+
+/// Where a request comes from.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Peer(SocketAddr);
+
+impl Connected<IncomingStream<'_, TcpListener>> for Peer {
+    fn connect_info(stream: IncomingStream<'_, TcpListener>) -> Self {
+        Self(*stream.remote_addr())
+    }
+}
+
+impl Connected<IncomingStream<'_, Encrypted>> for Peer {
+    fn connect_info(stream: IncomingStream<'_, Encrypted>) -> Self {
+        Self(*stream.remote_addr())
+    }
+}
+
+/// Passwords are looked at one at a time: that takes a CPU some milliseconds, and anybody may ask for it.
+static TURN: Semaphore = Semaphore::const_new(1);
+/// Who guesses has to wait.
+const REFUSED_AFTER: Duration = Duration::from_millis(100);
+
+/// Lets a request pass, or says why not.
+pub(super) async fn check(handle: &Handle, asked: &HeaderMap, peer: Peer) -> Result<(), Response> {
+    let Some((user, password)) = said(asked) else { return Err(unknown()) };
+    let Ok(_turn) = TURN.acquire().await else { return Err(unknown()) };
+    let name = user.clone();
+    let known = super::ask(handle, [0].into_iter(), move || {
+        let name = &name;
+        [Hash::Sha256, Hash::Sha512].map(|hash| {
+            let shard = here();
+            let image = shard.image.borrow();
+            let found = Credential::find(&image.security, hash, name);
+            // Who is unknown is not told any sooner.
+            let is_known = found.is_some();
+            (hash, found.unwrap_or_else(|| Credential::imagined(&image.security, hash, name)), is_known)
+        })
+    });
+    let known = known.await.pop().flatten();
+    let Some(known) = known else { return Err(StatusCode::SERVICE_UNAVAILABLE.into_response()) };
+    let is_right = tokio::task::spawn_blocking(move || {
+        let fits = |(hash, credential, is_known): &(Hash, Credential, bool)| {
+            credential.is_of(*hash, &password) && *is_known
+        };
+        // Order: both are looked at, whatever the first one says.
+        known.each_ref().map(fits).contains(&true)
+    });
+    if !is_right.await.unwrap_or(false) {
+        tracing::info!(peer = %peer.0, "login to HTTP refused");
+        tokio::time::sleep(REFUSED_AFTER).await;
+        return Err(unknown());
+    }
+    match super::ask(handle, [0].into_iter(), move || may_describe(&user, peer)).await.pop().flatten() {
+        Some(true) => Ok(()),
+        Some(false) => Err(StatusCode::FORBIDDEN.into_response()),
+        None => Err(StatusCode::SERVICE_UNAVAILABLE.into_response()),
+    }
+}
+
+fn may_describe(user: &str, Peer(address): Peer) -> bool {
+    let shard = here();
+    let Some(authorizer) = &shard.config.authorizer else { return true };
+    let principal = Principal::user(user);
+    let asker = Asker { principal: &principal, address: address.ip().to_canonical() };
+    let acls = &shard.image.borrow().security.acls;
+    authorizer.decide(acls, asker, Operation::Describe, Resource::CLUSTER).allows()
+}
+
+/// Name and password (RFC 7617).
+fn said(asked: &HeaderMap) -> Option<(String, String)> {
+    let said = asked.get(header::AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, encoded) = said.split_once(' ')?;
+    let text = String::from_utf8(STANDARD.decode(encoded.trim()).ok()?).ok()?;
+    let (user, password) = text.split_once(':')?;
+    scheme.eq_ignore_ascii_case("basic").then(|| (user.to_owned(), password.to_owned()))
+}
+
+fn unknown() -> Response {
+    let realm = "Basic realm=\"millstream\", charset=\"UTF-8\"";
+    (StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, realm)]).into_response()
+}

@@ -1,0 +1,58 @@
+//! CreateAcls (30), versions 1-3.
+//!
+//! Rules of who may do what. Decided by the cluster's controller; answered when every core goes by them. 1: prefixed patterns
+//! (KIP-290). 2: flexible. 3: rules about users (KIP-373).
+
+use std::rc::Rc;
+
+use cluster::access::{ANY, MATCH, Operation, Resource};
+use cluster::controller::{Command, CreateAcls, Reply as Decided};
+use protocol::error_code::ErrorCode;
+use protocol::messages::create_acls_response::AclCreationResult;
+use protocol::messages::{CreateAclsRequest, CreateAclsResponse};
+use protocol::primitives::DecodeError;
+
+use super::{Caller, Reason, Reply, Request, random_ids};
+use crate::shard::Shard;
+use crate::shard::access::{NO_AUTHORIZER, refusal};
+
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<CreateAclsRequest>) -> Reply {
+    let (header, asked) = (request.header, request.body);
+    let mut codes = asked
+        .creations
+        .iter()
+        .flat_map(|it| [it.resource_type, it.resource_pattern_type, it.operation, it.permission_type]);
+    // Kafka: what no client can mean closes the connection.
+    if codes.any(|code| code == 0) {
+        return Reply::Close(Reason::Undecodable(DecodeError::Null));
+    }
+    let count = asked.creations.len();
+    let refused = move |error: ErrorCode, message: Option<String>| {
+        let result = AclCreationResult { error_code: error.0, error_message: message };
+        CreateAclsResponse { results: vec![result; count], ..CreateAclsResponse::default() }
+    };
+    if !shard.rights(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+        let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+        return header.reply(&refused(error, refusal(error)));
+    }
+    if shard.config.authorizer.is_none() {
+        return header.reply(&refused(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER.to_owned())));
+    }
+    // Kafka: words that only filters have.
+    let has_filter = asked.creations.iter().any(|it| {
+        [it.resource_type, it.operation, it.permission_type].contains(&ANY)
+            || [ANY, MATCH].contains(&it.resource_pattern_type)
+    });
+    if has_filter {
+        return header.reply(&refused(ErrorCode::UNKNOWN_SERVER_ERROR, None));
+    }
+    let ids = random_ids(count);
+    let deciding = shard.decide(Command::CreateAcls(CreateAcls { request: asked, ids }));
+    Reply::Later(Box::pin(async move {
+        match deciding.await {
+            Ok(Decided::CreateAcls(answer)) => header.reply(&answer),
+            Ok(other) => unreachable!("ACLs were to be created, the answer is {other:?}"),
+            Err(error) => header.reply(&refused(ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string()))),
+        }
+    }))
+}

@@ -1,0 +1,50 @@
+//! DeleteAcls (31), versions 1-3.
+//!
+//! Takes rules back, by filters. Decided by the cluster's controller; answered when no core goes by them any more. 1: prefixed
+//! patterns (KIP-290). 2: flexible. 3: rules about users (KIP-373).
+
+use std::rc::Rc;
+
+use cluster::access::{Operation, Resource};
+use cluster::controller::{Command, Reply as Decided};
+use protocol::error_code::ErrorCode;
+use protocol::messages::delete_acls_response::DeleteAclsFilterResult;
+use protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
+use protocol::primitives::DecodeError;
+
+use super::{Caller, Reason, Reply, Request};
+use crate::shard::Shard;
+use crate::shard::access::{NO_AUTHORIZER, refusal};
+
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DeleteAclsRequest>) -> Reply {
+    let (header, asked) = (request.header, request.body);
+    let mut codes = asked
+        .filters
+        .iter()
+        .flat_map(|it| [it.resource_type_filter, it.pattern_type_filter, it.operation, it.permission_type]);
+    // Kafka: what no client can mean closes the connection.
+    if codes.any(|code| code == 0) {
+        return Reply::Close(Reason::Undecodable(DecodeError::Null));
+    }
+    let count = asked.filters.len();
+    let refused = move |error: ErrorCode, message: Option<String>| {
+        let result =
+            DeleteAclsFilterResult { error_code: error.0, error_message: message, matching_acls: Vec::new() };
+        DeleteAclsResponse { filter_results: vec![result; count], ..DeleteAclsResponse::default() }
+    };
+    if !shard.rights(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+        let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+        return header.reply(&refused(error, refusal(error)));
+    }
+    if shard.config.authorizer.is_none() {
+        return header.reply(&refused(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER.to_owned())));
+    }
+    let deciding = shard.decide(Command::DeleteAcls(asked));
+    Reply::Later(Box::pin(async move {
+        match deciding.await {
+            Ok(Decided::DeleteAcls(answer)) => header.reply(&answer),
+            Ok(other) => unreachable!("ACLs were to be deleted, the answer is {other:?}"),
+            Err(error) => header.reply(&refused(ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string()))),
+        }
+    }))
+}

@@ -1,0 +1,58 @@
+//! DescribeAcls (29), versions 1-3.
+//!
+//! Which rules there are of who may do what. 1: prefixed patterns (KIP-290). 2: flexible. 3: rules about users (KIP-373).
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use cluster::access::{AclFilter, Operation, Resource};
+use protocol::error_code::ErrorCode;
+use protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
+use protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
+use protocol::primitives::DecodeError;
+
+use super::{Caller, Reason, Reply, Request};
+use crate::shard::Shard;
+use crate::shard::access::{NO_AUTHORIZER, refusal};
+
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeAclsRequest>) -> Reply {
+    let (header, asked) = (request.header, request.body);
+    // Kafka: what no client can mean closes the connection.
+    if [asked.resource_type_filter, asked.pattern_type_filter, asked.operation, asked.permission_type]
+        .contains(&0)
+    {
+        return Reply::Close(Reason::Undecodable(DecodeError::Null));
+    }
+    let refused = |error: ErrorCode, message| DescribeAclsResponse {
+        error_code: error.0,
+        error_message: message,
+        ..DescribeAclsResponse::default()
+    };
+    if !shard.rights(caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
+        let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+        return header.reply(&refused(error, refusal(error)));
+    }
+    if shard.config.authorizer.is_none() {
+        return header.reply(&refused(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER.to_owned())));
+    }
+    let filter = AclFilter::from(asked);
+    let image = shard.image.borrow();
+    let mut resources: BTreeMap<(i8, &str, i8), Vec<AclDescription>> = BTreeMap::new();
+    for acl in image.security.acls.iter().filter(|acl| filter.takes(acl)) {
+        let pattern = (acl.resource_type, acl.resource_name.as_str(), acl.pattern_type);
+        resources.entry(pattern).or_default().push(AclDescription {
+            principal: acl.principal.clone(),
+            host: acl.host.clone(),
+            operation: acl.operation,
+            permission_type: acl.permission_type,
+        });
+    }
+    let resource = |((resource_type, name, pattern_type), acls): ((i8, &str, i8), _)| DescribeAclsResource {
+        resource_type,
+        resource_name: name.to_owned(),
+        pattern_type,
+        acls,
+    };
+    let resources = resources.into_iter().map(resource).collect();
+    header.reply(&DescribeAclsResponse { resources, ..DescribeAclsResponse::default() })
+}

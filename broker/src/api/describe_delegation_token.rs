@@ -1,0 +1,99 @@
+//! DescribeDelegationToken (41), versions 1-3.
+//!
+//! Which tokens there are, with what it takes to log in with them (KIP-48). 3: who asked for them (KIP-373).
+
+use std::rc::Rc;
+
+use cluster::access::{Operation, Principal, Resource, ResourceType};
+use protocol::messages::describe_delegation_token_response::{
+    DescribedDelegationToken, DescribedDelegationTokenRenewer,
+};
+use protocol::messages::{
+    DelegationTokenRecord, DescribeDelegationTokenRequest, DescribeDelegationTokenResponse,
+};
+
+use super::{Caller, Reply, Request};
+use crate::config::sasl::DelegationTokens;
+use crate::security::token::proof;
+use crate::shard::Shard;
+
+/// Since which version the answer says who has asked for a token.
+const NAMES_REQUESTER: i16 = 3;
+
+pub(crate) fn handle(
+    shard: &Rc<Shard>,
+    caller: &Caller,
+    request: Request<DescribeDelegationTokenRequest>,
+) -> Reply {
+    let header = &request.header;
+    let rules = match shard.tokens(caller) {
+        Ok(rules) => rules,
+        Err(error) => {
+            let error_code = error.0;
+            return header.reply(&DescribeDelegationTokenResponse { error_code, ..Default::default() });
+        }
+    };
+    let owners = request.body.owners.map(|owners| {
+        let name =
+            |it: &protocol::messages::describe_delegation_token_request::DescribeDelegationTokenOwner| {
+                format!("{}:{}", it.principal_type, it.principal_name)
+            };
+        owners.iter().map(name).collect::<Vec<_>>()
+    });
+    let asker = caller.principal().to_string();
+    let rights = shard.rights(caller, header.key);
+    // Others' tokens are passwords of theirs.
+    let may_see = |it: &DelegationTokenRecord| {
+        let (token, owner) = (ResourceType::DelegationToken, ResourceType::User);
+        is_of(it, &asker)
+            || rights.show(Operation::Describe, Resource { kind: token, name: &it.token_id })
+            || rights.show(Operation::DescribeTokens, Resource { kind: owner, name: &it.owner })
+    };
+    // Nobody in particular: everybody.
+    let is_asked_for = |it: &&DelegationTokenRecord| {
+        owners.as_ref().is_none_or(|owners| owners.iter().any(|one| is_of(it, one))) && may_see(it)
+    };
+    let image = shard.image.borrow();
+    let tokens = image
+        .security
+        .tokens
+        .values()
+        .filter(is_asked_for)
+        .map(|it| described(it, rules, header.version))
+        .collect();
+    header.reply(&DescribeDelegationTokenResponse { tokens, ..Default::default() })
+}
+
+/// Its owner, or somebody who may renew it.
+fn is_of(token: &DelegationTokenRecord, principal: &str) -> bool {
+    token.owner == principal || token.renewers.iter().any(|renewer| renewer == principal)
+}
+
+fn described(
+    token: &DelegationTokenRecord,
+    rules: &DelegationTokens,
+    version: i16,
+) -> DescribedDelegationToken {
+    let parts = |text: &str| match text.parse::<Principal>() {
+        Ok(principal) => (principal.kind.into_string(), principal.name.into_string()),
+        Err(_) => (String::new(), text.to_owned()),
+    };
+    let (principal_type, principal_name) = parts(&token.owner);
+    let requester = if version >= NAMES_REQUESTER { parts(&token.requester) } else { Default::default() };
+    let renewer = |text: &String| {
+        let (principal_type, principal_name) = parts(text);
+        DescribedDelegationTokenRenewer { principal_type, principal_name }
+    };
+    DescribedDelegationToken {
+        principal_type,
+        principal_name,
+        token_requester_principal_type: requester.0,
+        token_requester_principal_name: requester.1,
+        issue_timestamp: token.issue_timestamp,
+        expiry_timestamp: token.expiration_timestamp,
+        max_timestamp: token.max_timestamp,
+        token_id: token.token_id.clone(),
+        hmac: proof(&rules.secret, &token.token_id),
+        renewers: token.renewers.iter().map(renewer).collect(),
+    }
+}

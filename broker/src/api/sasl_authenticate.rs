@@ -1,0 +1,53 @@
+//! SaslAuthenticate (36), versions 0-2.
+//!
+//! One message of a login. 1: for how long the client is in (KIP-368).
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use protocol::error_code::ErrorCode;
+use protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+
+use super::{Caller, Header, Reason, Reply, Request, Response, last_word};
+use crate::security::login::Login;
+use crate::shard::Shard;
+
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SaslAuthenticateRequest>) -> Reply {
+    let header = request.header;
+    let refuse = |header: &Header, error: ErrorCode, message: String| {
+        let (error_code, error_message) = (error.0, Some(message));
+        header.reply(&SaslAuthenticateResponse { error_code, error_message, ..Default::default() })
+    };
+    if !matches!(caller.identity.borrow().login, Login::UnderWay(_)) {
+        let message = "SaslAuthenticate request received after successful authentication".to_owned();
+        return refuse(&header, ErrorCode::ILLEGAL_SASL_STATE, message);
+    }
+    let (answering, delay) = (shard.log_in(caller, request.body.auth_bytes), shard.config.login_failed_delay);
+    Reply::Later(Box::pin(async move {
+        match answering.await {
+            Ok(answer) => header.reply(&SaslAuthenticateResponse {
+                auth_bytes: answer.message.into(),
+                session_lifetime_ms: answer.lasts_ms,
+                ..Default::default()
+            }),
+            Err(message) => {
+                last_word(delay, refuse(&header, ErrorCode::SASL_AUTHENTICATION_FAILED, message)).await
+            }
+        }
+    }))
+}
+
+/// The same without a request around it, after the handshake's version 0. Who is refused hears nothing.
+pub(super) fn handle_bare(shard: &Rc<Shard>, caller: &Caller, message: Bytes) -> Reply {
+    let (answering, delay) = (shard.log_in(caller, message), shard.config.login_failed_delay);
+    Reply::Later(Box::pin(async move {
+        match answering.await {
+            Ok(answer) => {
+                let length = i32::try_from(answer.message.len()).expect("an answer of a few hundred bytes");
+                let parts = vec![Bytes::copy_from_slice(&length.to_be_bytes()), answer.message.into()];
+                Reply::Now(Response { parts })
+            }
+            Err(_) => last_word(delay, Reply::Close(Reason::LoginFailed)).await,
+        }
+    }))
+}

@@ -1,0 +1,83 @@
+//! What ACLs are about, as options.
+
+use cluster::access::{ANY, CLUSTER_NAME, MATCH, PatternType, ResourceType};
+use protocol::messages::delete_acls_request::DeleteAclsFilter;
+
+use crate::cli::client::acls::any_acl;
+
+#[derive(clap::Args)]
+pub(super) struct Resources {
+    /// A topic, or '*' for all
+    #[arg(long, value_name = "TOPIC")]
+    topic: Vec<String>,
+    /// A group, or '*' for all
+    #[arg(long, value_name = "GROUP")]
+    group: Vec<String>,
+    /// The cluster itself
+    #[arg(long)]
+    cluster: bool,
+    /// A transactional id, or '*' for all
+    #[arg(long, value_name = "ID")]
+    transactional_id: Vec<String>,
+    /// A delegation token, or '*' for all
+    #[arg(long, value_name = "TOKEN")]
+    delegation_token: Vec<String>,
+    /// A user whose tokens are concerned
+    #[arg(long, value_name = "PRINCIPAL")]
+    user_principal: Vec<String>,
+    /// How names are meant: `prefixed` for all that begin so; to list and remove, also `any`, and `match` for all ACLs that concern
+    /// something of that name
+    #[arg(long, value_enum, default_value_t = Pattern::Literal, value_name = "TYPE")]
+    pub(super) resource_pattern_type: Pattern,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Pattern {
+    Literal,
+    Prefixed,
+    Any,
+    Match,
+}
+
+impl Pattern {
+    pub(super) fn code(self) -> i8 {
+        match self {
+            Self::Literal => PatternType::Literal.code(),
+            Self::Prefixed => PatternType::Prefixed.code(),
+            Self::Any => ANY,
+            Self::Match => MATCH,
+        }
+    }
+}
+
+impl Resources {
+    /// Types and names.
+    pub(super) fn all(&self) -> Vec<(ResourceType, &str)> {
+        let named = [
+            (ResourceType::Topic, &self.topic),
+            (ResourceType::Group, &self.group),
+            (ResourceType::TransactionalId, &self.transactional_id),
+            (ResourceType::DelegationToken, &self.delegation_token),
+            (ResourceType::User, &self.user_principal),
+        ];
+        let named =
+            named.into_iter().flat_map(|(kind, names)| names.iter().map(move |it| (kind, it.as_str())));
+        named.chain(self.cluster.then_some((ResourceType::Cluster, CLUSTER_NAME))).collect()
+    }
+
+    /// One for each of them; without any, one for everything.
+    pub(super) fn filters(&self) -> Vec<DeleteAclsFilter> {
+        let filters = self.all().into_iter().map(|(kind, name)| DeleteAclsFilter {
+            resource_type_filter: kind.code(),
+            resource_name_filter: Some(name.to_owned()),
+            // There is one cluster, and it has one name.
+            pattern_type_filter: match kind {
+                ResourceType::Cluster => ANY,
+                _ => self.resource_pattern_type.code(),
+            },
+            ..any_acl()
+        });
+        let filters: Vec<_> = filters.collect();
+        if filters.is_empty() { vec![any_acl()] } else { filters }
+    }
+}

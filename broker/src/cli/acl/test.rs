@@ -1,0 +1,69 @@
+//! `millstream acl test`: the broker's own authorizer over the ACLs that the cluster has.
+
+use core::net::IpAddr;
+
+use cluster::access::{Acls, Asker, Authorizer, Operation, Principal, Resource, Rule};
+use protocol::ids::Uuid;
+use protocol::messages::AccessControlEntryRecord;
+
+use super::resources::Resources;
+use super::{operation, said};
+use crate::cli::client::acls::any_acl;
+use crate::cli::client::{Brokers, Client};
+use crate::cli::failure::Failure;
+use crate::cli::output::Output;
+
+#[derive(clap::Args)]
+#[command(after_help = "Examples:
+  millstream acl test --principal User:alice --operation read --topic orders
+  millstream acl test --principal User:alice --host 10.0.0.7 --operation alter --cluster
+
+Ends with 1 if something is denied. Brokers do not tell their super.users, who may do everything, nor whether they have
+allow.everyone.if.no.acl.found.")]
+pub(crate) struct Arguments {
+    /// Who, as User:alice
+    #[arg(long)]
+    principal: Principal,
+    /// From which address
+    #[arg(long, default_value = "127.0.0.1")]
+    host: IpAddr,
+    /// What: read, write, create, delete, alter, describe ...
+    #[arg(long, value_parser = operation)]
+    operation: Operation,
+    #[command(flatten)]
+    resources: Resources,
+    #[command(flatten)]
+    brokers: Brokers,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let resources = arguments.resources.all();
+    if resources.is_empty() {
+        return Err(Failure::usage("with what?")
+            .next("name it with --topic, --group, --cluster or --transactional-id"));
+    }
+    let mut client = Client::connect(&arguments.brokers)?;
+    let acls = client.retry(|client| client.acls(&any_acl()))?;
+    let numbered = |(at, acl)| AccessControlEntryRecord { id: Uuid::from_u64_pair(0, at), ..acl };
+    let acls: Acls = (1..).zip(acls).map(numbered).collect();
+    let asker = Asker { principal: &arguments.principal, address: arguments.host };
+    let mut output = Output::stdout();
+    let mut denied = Vec::new();
+    for (kind, name) in resources {
+        let resource = Resource { kind, name };
+        let rule = Authorizer::default().decide(&acls, asker, arguments.operation, resource);
+        let what =
+            format!("{} {} on {}:{name}", arguments.principal, arguments.operation.name(), kind.name());
+        let why = match rule {
+            Rule::Allowed { by } | Rule::Denied { by } => acls.get(by).map(said),
+            _ => None,
+        };
+        let why = why.unwrap_or_else(|| "no ACL allows it".to_owned());
+        match rule.allows() {
+            true => output.line(&format!("allowed: {what}: {why}"))?,
+            false => denied.push(format!("denied: {what}: {why}")),
+        }
+    }
+    output.flush()?;
+    if denied.is_empty() { Ok(()) } else { Err(Failure::failed(denied.join("\n"))) }
+}

@@ -1,0 +1,38 @@
+//! Where a command gets its token for OAUTHBEARER, in the words of Kafka's clients.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::config::jaas::JaasEntry;
+use crate::transport::web;
+
+const URL: &str = "sasl.oauthbearer.token.endpoint.url";
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// It blocks. `file:` names a token that is there; whatever else is asked as a client that has an id and a secret (RFC 6749, 4.4).
+pub(super) fn token(said: &BTreeMap<String, String>) -> Result<String, String> {
+    let url = said.get(URL).ok_or_else(|| format!("`{URL}` does not say where there is a token"))?;
+    if url.starts_with("file:") {
+        let token = web::read(url, PATIENCE)?;
+        return String::from_utf8(token).map_err(|_| format!("`{URL}`: no token is there"));
+    }
+    let entry =
+        said.get("sasl.jaas.config").map(|text| JaasEntry::parse(text)).transpose()?.unwrap_or_default();
+    // Kafka: new names, and those in the login module's options that they replace.
+    let find = |name: &str, old: &str| {
+        let new = said.get(&format!("sasl.oauthbearer.{name}")).map(String::as_str);
+        new.or_else(|| entry.option(old)).map(str::to_owned)
+    };
+    let needed = |name: &str, old| {
+        find(name, old).ok_or_else(|| format!("`sasl.oauthbearer.{name}` is missing: who asks for the token"))
+    };
+    let id = needed("client.credentials.client.id", "clientId")?;
+    let secret = needed("client.credentials.client.secret", "clientSecret")?;
+    let mut form = vec![("grant_type", "client_credentials".to_owned())];
+    form.extend(find("scope", "scope").map(|scope| ("scope", scope)));
+    let answer = web::post_form(url, (&id, &secret), &form, PATIENCE)?;
+    let answer: serde_json::Value =
+        serde_json::from_slice(&answer).map_err(|error| format!("{url}: {error}"))?;
+    let token = answer.get("access_token").and_then(serde_json::Value::as_str);
+    token.map(str::to_owned).ok_or_else(|| format!("{url}: there is no token in the answer"))
+}

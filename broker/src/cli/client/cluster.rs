@@ -1,0 +1,167 @@
+//! The cluster's nodes, the quorum of its controllers, and how far each replica has come.
+
+use std::collections::BTreeMap;
+
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::messages::describe_quorum_request::{self, TopicData};
+use protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::{
+    DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest, DescribeConfigsResponse,
+    DescribeQuorumRequest, DescribeQuorumResponse, ListOffsetsRequest, ListOffsetsResponse,
+};
+
+use super::{Client, ClientError, LATEST, ResourceKind, To, address_of};
+
+/// A topic and the number of one of its partitions.
+pub(crate) type Place = (String, i32);
+
+#[derive(Clone, Debug)]
+pub(crate) struct Node {
+    pub(crate) id: i32,
+    pub(crate) address: String,
+    pub(crate) rack: Option<String>,
+    /// The controller does not count on it: it is down, cut off or not ready yet.
+    pub(crate) is_fenced: bool,
+}
+
+/// Who keeps the metadata log.
+#[derive(Debug)]
+pub(crate) struct Quorum {
+    pub(crate) leader: i32,
+    pub(crate) epoch: i32,
+    pub(crate) voters: Vec<Keeper>,
+    pub(crate) observers: Vec<Keeper>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Keeper {
+    pub(crate) id: i32,
+    /// Records that the leader has and this one lacks.
+    pub(crate) behind: i64,
+    /// Since it last asked the leader for more; none if it never did, or nobody says.
+    pub(crate) silent_ms: Option<i64>,
+}
+
+const METADATA: &str = "__cluster_metadata";
+const BROKERS: i8 = 1;
+/// The version before fenced brokers could be asked for.
+const WITHOUT_FENCED: i16 = 1;
+// Kafka: whoever asks for offsets in this name is answered by followers, too.
+const ASKS_ANY_REPLICA: i32 = -2;
+
+impl Client {
+    /// The cluster's id, and its brokers by id, those that are down included where the cluster tells them.
+    pub(crate) fn nodes(&mut self) -> Result<(String, Vec<Node>), ClientError> {
+        let request = DescribeClusterRequest {
+            endpoint_type: BROKERS,
+            include_fenced_brokers: true,
+            ..DescribeClusterRequest::default()
+        };
+        let answer: DescribeClusterResponse = match self.ask(To::Any, &request, i16::MAX) {
+            // An older broker, whose version of the request has no word for it.
+            Err(ClientError::Malformed { .. }) => {
+                let request = DescribeClusterRequest { include_fenced_brokers: false, ..request };
+                self.ask(To::Any, &request, WITHOUT_FENCED)?
+            }
+            answer => answer?,
+        };
+        ClientError::check(answer.error_code, answer.error_message.as_deref(), || {
+            "cannot list the brokers".to_owned()
+        })?;
+        let brokers = answer.brokers.into_iter().map(|broker| Node {
+            id: broker.broker_id,
+            address: address_of(&broker.host, broker.port),
+            rack: broker.rack,
+            is_fenced: broker.is_fenced,
+        });
+        let mut nodes: Vec<Node> = brokers.collect();
+        nodes.sort_by_key(|node| node.id);
+        Ok((answer.cluster_id, nodes))
+    }
+
+    pub(crate) fn quorum(&mut self) -> Result<Quorum, ClientError> {
+        let partition = describe_quorum_request::PartitionData { partition_index: 0 };
+        let topic = TopicData { topic_name: METADATA.to_owned(), partitions: vec![partition] };
+        let request = DescribeQuorumRequest { topics: vec![topic] };
+        let answer: DescribeQuorumResponse = self.ask(To::Any, &request, i16::MAX)?;
+        let what = || "cannot describe the controllers".to_owned();
+        ClientError::check(answer.error_code, answer.error_message.as_deref(), what)?;
+        let partition = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
+        let partition = partition.unwrap_or_default();
+        ClientError::check(partition.error_code, partition.error_message.as_deref(), what)?;
+        Ok(Quorum::of(&partition))
+    }
+
+    /// Where the log of each partition ends on this broker, whether it leads or follows; only of those it has.
+    pub(crate) fn replica_ends(
+        &mut self,
+        node: i32,
+        places: &[Place],
+    ) -> Result<BTreeMap<Place, i64>, ClientError> {
+        let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
+        for (topic, index) in places {
+            topics.entry(topic).or_default().push(ListOffsetsPartition {
+                partition_index: *index,
+                current_leader_epoch: -1,
+                timestamp: LATEST,
+            });
+        }
+        let topics = topics
+            .into_iter()
+            .map(|(name, partitions)| ListOffsetsTopic { name: name.to_owned(), partitions });
+        let request = ListOffsetsRequest {
+            replica_id: ASKS_ANY_REPLICA,
+            topics: topics.collect(),
+            ..ListOffsetsRequest::default()
+        };
+        let answer: ListOffsetsResponse = self.ask(To::Node(node), &request, i16::MAX)?;
+        let mut ends = BTreeMap::new();
+        for topic in answer.topics {
+            let told = topic.partitions.iter().filter(|partition| partition.error_code == 0);
+            ends.extend(told.map(|it| ((topic.name.clone(), it.partition_index), it.offset)));
+        }
+        Ok(ends)
+    }
+
+    /// How many replicas of each topic have to be in sync before a producer with acks=all is answered.
+    pub(crate) fn min_insync_replicas(
+        &mut self,
+        topics: impl Iterator<Item = String>,
+    ) -> Result<BTreeMap<String, usize>, ClientError> {
+        const SETTING: &str = "min.insync.replicas";
+        let asked = topics.map(|resource_name| DescribeConfigsResource {
+            resource_type: ResourceKind::Topic.code(),
+            resource_name,
+            configuration_keys: Some(vec![SETTING.to_owned()]),
+        });
+        let request = DescribeConfigsRequest { resources: asked.collect(), ..Default::default() };
+        let answer: DescribeConfigsResponse = self.ask(To::Any, &request, i16::MAX)?;
+        let mut least = BTreeMap::new();
+        for topic in answer.results {
+            let value = topic.configs.iter().find(|config| config.name == SETTING);
+            let value = value.and_then(|config| config.value.as_ref()?.parse().ok());
+            least.extend(value.map(|value| (topic.resource_name, value)));
+        }
+        Ok(least)
+    }
+}
+
+impl Quorum {
+    fn of(log: &PartitionData) -> Self {
+        let leader = log.current_voters.iter().find(|voter| voter.replica_id == log.leader_id);
+        let (end, now_ms) = leader.map_or((0, -1), |it| (it.log_end_offset, it.last_fetch_timestamp));
+        let keeper = |it: &ReplicaState| Keeper {
+            id: it.replica_id,
+            behind: (end - it.log_end_offset.max(0)).max(0),
+            silent_ms: (it.last_fetch_timestamp >= 0 && now_ms >= 0)
+                .then(|| (now_ms - it.last_fetch_timestamp).max(0)),
+        };
+        Self {
+            leader: log.leader_id,
+            epoch: log.leader_epoch,
+            voters: log.current_voters.iter().map(keeper).collect(),
+            observers: log.observers.iter().map(keeper).collect(),
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Quotas of users, clients and addresses.
+
+use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use protocol::messages::describe_client_quotas_request::ComponentData;
+use protocol::messages::{
+    AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest,
+    DescribeClientQuotasResponse,
+};
+
+use super::{Client, ClientError, To};
+
+pub(crate) const USERS: &str = "user";
+pub(crate) const CLIENTS: &str = "client-id";
+pub(crate) const IPS: &str = "ip";
+
+/// Pairs of one of these and a name; no name stands for all others.
+pub(crate) type Entity = Vec<(String, Option<String>)>;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Quota {
+    pub(crate) entity: Entity,
+    pub(crate) name: String,
+    pub(crate) value: f64,
+}
+
+/// How DescribeClientQuotas matches a name, and all others.
+const EXACT: i8 = 0;
+const DEFAULT: i8 = 1;
+
+impl Client {
+    /// Those in which all parts of `entity` have a place.
+    pub(crate) fn quotas(&mut self, entity: &Entity) -> Result<Vec<Quota>, ClientError> {
+        let component = |(kind, name): &(String, Option<String>)| ComponentData {
+            entity_type: kind.clone(),
+            match_type: if name.is_some() { EXACT } else { DEFAULT },
+            r#match: name.clone(),
+        };
+        let components = entity.iter().map(component).collect();
+        let request = DescribeClientQuotasRequest { components, strict: false };
+        let answer = self.retry(|client| {
+            let answer: DescribeClientQuotasResponse = client.ask(To::Any, &request, i16::MAX)?;
+            let what = || "cannot read quotas".to_owned();
+            ClientError::check(answer.error_code, answer.error_message.as_deref(), what)?;
+            Ok(answer)
+        })?;
+        let mut quotas = Vec::new();
+        for entry in answer.entries.unwrap_or_default() {
+            // Users first, as people say it.
+            let mut entity: Entity =
+                entry.entity.into_iter().map(|it| (it.entity_type, it.entity_name)).collect();
+            entity.sort_by(|a, b| b.0.cmp(&a.0));
+            let quota = |name, value| Quota { entity: entity.clone(), name, value };
+            quotas.extend(entry.values.into_iter().map(|it| quota(it.key, it.value)));
+        }
+        quotas.sort_by(|a, b| (&a.entity, &a.name).cmp(&(&b.entity, &b.name)));
+        Ok(quotas)
+    }
+
+    /// A quota without a value is removed.
+    pub(crate) fn alter_quotas(
+        &mut self,
+        entity: &Entity,
+        changes: &[(String, Option<f64>)],
+        validate_only: bool,
+    ) -> Result<(), ClientError> {
+        let part = |(kind, name): &(String, Option<String>)| EntityData {
+            entity_type: kind.clone(),
+            entity_name: name.clone(),
+        };
+        let op = |(name, value): &(String, Option<f64>)| OpData {
+            key: name.clone(),
+            value: value.unwrap_or_default(),
+            remove: value.is_none(),
+        };
+        let entry =
+            EntryData { entity: entity.iter().map(part).collect(), ops: changes.iter().map(op).collect() };
+        let request = AlterClientQuotasRequest { entries: vec![entry], validate_only };
+        self.retry(|client| {
+            let answer: AlterClientQuotasResponse = client.ask(To::Any, &request, i16::MAX)?;
+            for entry in &answer.entries {
+                let what = || "cannot change quotas".to_owned();
+                ClientError::check(entry.error_code, entry.error_message.as_deref(), what)?;
+            }
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,105 @@
+//! Partitions on their way to other brokers, and who leads them there.
+
+use std::collections::BTreeMap;
+
+use protocol::error_code::ErrorCode;
+use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use protocol::messages::elect_leaders_request::TopicPartitions;
+use protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ElectLeadersRequest,
+    ElectLeadersResponse, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+};
+
+use super::cluster::Place;
+use super::{Client, ClientError, To};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Reassignment {
+    pub(crate) adding: Vec<i32>,
+    pub(crate) removing: Vec<i32>,
+}
+
+/// The first of a partition's replicas, if it is in sync.
+const PREFERRED: i8 = 0;
+
+impl Client {
+    pub(crate) fn reassignments(&mut self) -> Result<BTreeMap<Place, Reassignment>, ClientError> {
+        let request = ListPartitionReassignmentsRequest { timeout_ms: self.timeout_ms(), topics: None };
+        let answer: ListPartitionReassignmentsResponse = self.ask(To::Any, &request, i16::MAX)?;
+        ClientError::check(answer.error_code, answer.error_message.as_deref(), || {
+            "cannot tell which partitions are on their way".to_owned()
+        })?;
+        let mut found = BTreeMap::new();
+        for topic in answer.topics {
+            found.extend(topic.partitions.into_iter().map(|it| {
+                let (adding, removing) = (it.adding_replicas, it.removing_replicas);
+                ((topic.name.clone(), it.partition_index), Reassignment { adding, removing })
+            }));
+        }
+        Ok(found)
+    }
+
+    /// Has partitions go to the named brokers, or takes back what is under way where none are named. Which did not begin.
+    pub(crate) fn reassign(
+        &mut self,
+        wanted: &BTreeMap<Place, Option<Vec<i32>>>,
+    ) -> Result<Vec<(Place, ClientError)>, ClientError> {
+        let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
+        for ((topic, partition_index), replicas) in wanted {
+            let partition =
+                ReassignablePartition { partition_index: *partition_index, replicas: replicas.clone() };
+            topics.entry(topic).or_default().push(partition);
+        }
+        let topic = |(name, partitions): (&str, _)| ReassignableTopic { name: name.to_owned(), partitions };
+        let request = AlterPartitionReassignmentsRequest {
+            timeout_ms: self.timeout_ms(),
+            allow_replication_factor_change: true,
+            topics: topics.into_iter().map(topic).collect(),
+        };
+        let answer: AlterPartitionReassignmentsResponse =
+            self.retry(|client| client.ask(To::Any, &request, i16::MAX))?;
+        ClientError::check(answer.error_code, answer.error_message.as_deref(), || {
+            "cannot move partitions".to_owned()
+        })?;
+        let mut failed = Vec::new();
+        for topic in answer.responses {
+            for it in topic.partitions {
+                let what = || format!("cannot move {} [{}]", topic.name, it.partition_index);
+                if let Err(error) = ClientError::check(it.error_code, it.error_message.as_deref(), what) {
+                    failed.push(((topic.name.clone(), it.partition_index), error));
+                }
+            }
+        }
+        Ok(failed)
+    }
+
+    /// Has the first replica of each partition lead it. Which it does not.
+    pub(crate) fn elect_preferred(&mut self, places: &[Place]) -> Result<Vec<ClientError>, ClientError> {
+        let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+        for (topic, index) in places {
+            topics.entry(topic).or_default().push(*index);
+        }
+        let topic = |(topic, partitions): (&str, _)| TopicPartitions { topic: topic.to_owned(), partitions };
+        let request = ElectLeadersRequest {
+            election_type: PREFERRED,
+            topic_partitions: Some(topics.into_iter().map(topic).collect()),
+            timeout_ms: self.timeout_ms(),
+        };
+        let answer: ElectLeadersResponse = self.retry(|client| client.ask(To::Any, &request, i16::MAX))?;
+        let what = || "cannot elect leaders".to_owned();
+        ClientError::check(answer.error_code, None, what)?;
+        let mut failed = Vec::new();
+        for topic in answer.replica_election_results {
+            let leads = ErrorCode::ELECTION_NOT_NEEDED.0;
+            for it in topic.partition_result.iter().filter(|it| it.error_code != leads) {
+                let what = || format!("cannot elect a leader of {} [{}]", topic.topic, it.partition_id);
+                failed.extend(ClientError::check(it.error_code, it.error_message.as_deref(), what).err());
+            }
+        }
+        Ok(failed)
+    }
+
+    fn timeout_ms(&self) -> i32 {
+        self.timeout().as_millis().try_into().unwrap_or(i32::MAX)
+    }
+}

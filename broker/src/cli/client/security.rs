@@ -1,0 +1,99 @@
+//! `--command-config`: how a client shows who it is, and whom it trusts, in the words of Kafka's clients.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::sync::Arc;
+
+use cluster::metadata::SecurityProtocol;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
+
+use super::{ClientError, bearer};
+use crate::config::client_properties;
+use crate::config::sasl::{ClientLogin, Mechanism};
+use crate::transport::settings::SslSettings;
+use crate::transport::sides;
+
+/// What holds for all connections of a command. By default there is nothing to show.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Security {
+    tls: Option<Arc<ClientConfig>>,
+    pub(super) login: Option<ClientLogin>,
+}
+
+/// A connection as the rest of the client uses it.
+pub(super) enum Stream {
+    Plain(TcpStream),
+    Encrypted(Box<StreamOwned<ClientConnection, TcpStream>>),
+}
+
+impl Security {
+    pub(crate) fn read(file: &Path) -> Result<Self, ClientError> {
+        let path = file.display().to_string();
+        let wrong = |why: String| ClientError::Properties { path: path.clone(), why };
+        let bytes = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
+        let said = client_properties::read(&path, &bytes).map_err(|error| wrong(error.to_string()))?;
+        Self::of(&said).map_err(wrong)
+    }
+
+    fn of(said: &BTreeMap<String, String>) -> Result<Self, String> {
+        let protocol = said.get("security.protocol").map_or("PLAINTEXT", |text| text.trim());
+        let protocol = SecurityProtocol::from_name(protocol)
+            .ok_or_else(|| format!("`security.protocol`: {protocol} is none"))?;
+        let tls = protocol.is_encrypted().then(|| client_side(said)).transpose()?;
+        let login = protocol.wants_login().then(|| {
+            // Kafka: its clients' default.
+            let mechanism = said.get("sasl.mechanism").map_or("GSSAPI", |text| text.trim());
+            match Mechanism::from_name(mechanism) {
+                Some(Mechanism::OauthBearer) => Ok(ClientLogin::bearer(bearer::token(said)?)),
+                _ => ClientLogin::of(mechanism, said.get("sasl.jaas.config").map(String::as_str)),
+            }
+        });
+        Ok(Self { tls, login: login.transpose()? })
+    }
+
+    /// `address`: as the broker is named, which its certificate has to bear out.
+    pub(super) fn over(&self, stream: TcpStream, address: &str) -> io::Result<Stream> {
+        let Some(config) = &self.tls else { return Ok(Stream::Plain(stream)) };
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        let session = ClientConnection::new(config.clone(), name).map_err(io::Error::other)?;
+        Ok(Stream::Encrypted(Box::new(StreamOwned::new(session, stream))))
+    }
+}
+
+fn client_side(said: &BTreeMap<String, String>) -> Result<Arc<ClientConfig>, String> {
+    // Kafka: names are compared unless that is turned off by an empty value.
+    let default = |name: &str| (name == "ssl.endpoint.identification.algorithm").then(|| "https".to_owned());
+    let settings = SslSettings::of(|name| said.get(name).cloned().or_else(|| default(name)));
+    let settings = settings.map_err(|(setting, why)| format!("`{setting}`: {why}"))?;
+    sides::client(&settings).map_err(|error| error.to_string())
+}
+
+impl Read for Stream {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        match self {
+            Self::Plain(stream) => stream.read(into),
+            Self::Encrypted(stream) => stream.read(into),
+        }
+    }
+}
+
+impl Write for Stream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Self::Plain(stream) => stream.write(bytes),
+            Self::Encrypted(stream) => stream.write(bytes),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        match self {
+            Self::Plain(stream) => stream.flush(),
+            Self::Encrypted(stream) => stream.flush(),
+        }
+    }
+}

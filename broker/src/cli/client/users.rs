@@ -1,0 +1,87 @@
+//! Users and what is kept of their passwords.
+
+use std::num::NonZeroU32;
+
+use bytes::Bytes;
+use protocol::error_code::ErrorCode;
+use protocol::messages::alter_user_scram_credentials_request::{
+    ScramCredentialDeletion, ScramCredentialUpsertion,
+};
+use protocol::messages::describe_user_scram_credentials_request::UserName;
+use protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult;
+use protocol::messages::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest,
+    DescribeUserScramCredentialsResponse,
+};
+use rustix::rand::{GetRandomFlags, getrandom};
+
+use super::{Client, ClientError, To};
+use crate::security::scram::{Hash, salted_password};
+
+const SALT_BYTES: usize = 24;
+
+impl Client {
+    pub(crate) fn users(&mut self) -> Result<Vec<DescribeUserScramCredentialsResult>, ClientError> {
+        self.describe_users(None)
+    }
+
+    pub(crate) fn user(&mut self, name: &str) -> Result<DescribeUserScramCredentialsResult, ClientError> {
+        let found = self.describe_users(Some(vec![UserName { name: name.to_owned() }]))?;
+        let missing = || ClientError::Refused {
+            what: format!("user {name}"),
+            code: ErrorCode::RESOURCE_NOT_FOUND,
+            message: None,
+        };
+        found.into_iter().next().ok_or_else(missing)
+    }
+
+    fn describe_users(
+        &mut self,
+        users: Option<Vec<UserName>>,
+    ) -> Result<Vec<DescribeUserScramCredentialsResult>, ClientError> {
+        let request = DescribeUserScramCredentialsRequest { users };
+        let answer: DescribeUserScramCredentialsResponse = self.ask(To::Any, &request, i16::MAX)?;
+        ClientError::check(answer.error_code, answer.error_message.as_deref(), || "users".to_owned())?;
+        for it in &answer.results {
+            let what = || format!("user {}", it.user);
+            ClientError::check(it.error_code, it.error_message.as_deref(), what)?;
+        }
+        Ok(answer.results)
+    }
+
+    /// The password itself stays here.
+    pub(crate) fn set_password(
+        &mut self,
+        name: &str,
+        hash: Hash,
+        password: &str,
+        iterations: NonZeroU32,
+    ) -> Result<(), ClientError> {
+        let mut salt = vec![0; SALT_BYTES];
+        getrandom(&mut salt, GetRandomFlags::empty()).expect("Linux has random bytes once it runs");
+        let salted_password = salted_password(hash, password, &salt, iterations);
+        let upsertion = ScramCredentialUpsertion {
+            name: name.to_owned(),
+            mechanism: hash.code(),
+            iterations: iterations.get().cast_signed(),
+            salt: salt.into(),
+            salted_password: Bytes::from(salted_password),
+        };
+        let upsertions = vec![upsertion];
+        self.alter_user(&AlterUserScramCredentialsRequest { upsertions, ..Default::default() })
+    }
+
+    pub(crate) fn remove_password(&mut self, name: &str, mechanism: i8) -> Result<(), ClientError> {
+        let deletions = vec![ScramCredentialDeletion { name: name.to_owned(), mechanism }];
+        self.alter_user(&AlterUserScramCredentialsRequest { deletions, ..Default::default() })
+    }
+
+    fn alter_user(&mut self, request: &AlterUserScramCredentialsRequest) -> Result<(), ClientError> {
+        let answer: AlterUserScramCredentialsResponse = self.ask(To::Any, request, i16::MAX)?;
+        for it in &answer.results {
+            let what = || format!("user {}", it.user);
+            ClientError::check(it.error_code, it.error_message.as_deref(), what)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,131 @@
+//! `millstream cluster balance`: spreads what the brokers hold and lead, with little to copy.
+
+use std::collections::BTreeSet;
+
+use super::moves::{self, Consent, Move};
+use super::survey::Survey;
+use super::{size, steps, told};
+use crate::cli::client::cluster::Place;
+use crate::cli::client::{Brokers, Client};
+use crate::cli::failure::Failure;
+use crate::cli::output::{Output, Table};
+
+#[derive(clap::Args)]
+#[command(
+    after_help = "Every broker gets about its share of the bytes and leads about its share of the partitions. A broker within a \
+tenth of its share is left alone; replicas of a partition stay in as many racks as they are.
+
+Ctrl-C stops when what is under way has arrived; pressed once more it takes that back. The same command goes on from there.
+
+Examples:
+  millstream cluster balance --dry-run
+  millstream cluster balance --throttle 50000000
+  millstream cluster balance --without 3                 # before broker 3 is taken away"
+)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    brokers: Brokers,
+    /// Leave nothing on this broker; may be repeated
+    #[arg(long, value_name = "BROKER")]
+    without: Vec<i32>,
+    #[command(flatten)]
+    consent: Consent,
+    /// No broker sends or fetches more for this, in bytes a second
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    throttle: Option<u64>,
+    /// Only show the plan, for programs
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let mut client = Client::connect(&arguments.brokers)?;
+    let survey = Survey::take_whole(&mut client)?;
+    if let Some(place) = survey.reassignments.keys().next() {
+        let next = "wait for it, or take it back with `millstream cluster move --cancel`";
+        return Err(Failure::failed(format!("{} is on its way", told(place))).next(next));
+    }
+    let brokers = staying(&survey, &arguments.without)?;
+    let places: Vec<Place> = survey.partitions.keys().cloned().collect();
+    let planned = moves::spread(&survey, &places, &brokers, None)?;
+    let misled = misled(&survey, &planned);
+    let mut output = Output::stdout();
+    if arguments.json {
+        return moves::json(&mut output, &planned);
+    }
+    if planned.is_empty() && misled.is_empty() {
+        output.line("The load is spread well: nothing is to move.")?;
+        return output.flush();
+    }
+    print(&mut output, &survey, &planned)?;
+    let bytes = size(planned.iter().map(Move::copied_bytes).sum());
+    if !arguments
+        .consent
+        .is_given(&format!("change {} partitions and copy {bytes}", planned.len() + misled.len()))?
+    {
+        return Ok(());
+    }
+    steps::carry_out(&mut client, &survey, &planned, arguments.throttle)?;
+    steps::elect(&mut client, &misled)
+}
+
+/// Those that share the load. One that is down is neither emptied nor filled without being told.
+fn staying(survey: &Survey, without: &[i32]) -> Result<Vec<i32>, Failure> {
+    let holders: BTreeSet<i32> = survey.partitions.values().flat_map(|it| &it.replicas).copied().collect();
+    let known = |id: &i32| holders.contains(id) || survey.broker(*id).is_some();
+    if let Some(id) = without.iter().find(|id| !known(id)) {
+        return Err(Failure::failed(format!("there is no broker {id}")));
+    }
+    let is_up = |id: i32| survey.broker(id).is_some_and(|broker| !broker.node.is_fenced);
+    if let Some(id) = holders.iter().find(|id| !is_up(**id) && !without.contains(id)) {
+        let next = format!("start it, or give its partitions to the others with --without {id}");
+        return Err(Failure::failed(format!("broker {id} is down")).next(next));
+    }
+    let ids = survey.brokers.iter().map(|broker| broker.node.id);
+    Ok(ids.filter(|id| is_up(*id) && !without.contains(id)).collect())
+}
+
+/// Partitions that stay where they are, and are led by another than their first replica.
+fn misled(survey: &Survey, planned: &[Move]) -> Vec<Place> {
+    let moved: BTreeSet<Place> = planned.iter().map(Move::place).collect();
+    let stay = survey.partitions.iter().filter(|(place, _)| !moved.contains(*place));
+    let misled = stay.filter(|(_, it)| it.leader.is_some() && it.leader != it.replicas.first().copied());
+    misled.map(|(place, _)| place.clone()).collect()
+}
+
+fn print(output: &mut Output<'_>, survey: &Survey, planned: &[Move]) -> Result<(), Failure> {
+    let mut table = Table::new(&["BROKER", "RACK", "LEADS", "THEN", "HOLDS", "THEN", "SIZE", "THEN", "GETS"]);
+    for broker in &survey.brokers {
+        let id = broker.node.id;
+        let (mut leads, mut leads_then, mut holds, mut bytes) = (0, 0, 0, 0);
+        for (place, partition) in &survey.partitions {
+            leads += usize::from(partition.leader == Some(id));
+            leads_then += usize::from(partition.replicas.first() == Some(&id));
+            holds += usize::from(partition.replicas.contains(&id));
+            bytes += if partition.replicas.contains(&id) { survey.bytes(place) } else { 0 };
+        }
+        let (mut comes, mut goes, mut gets, mut gives) = (0, 0, 0, 0);
+        for it in planned {
+            leads_then += usize::from(it.after.first() == Some(&id));
+            leads_then -= usize::from(it.before.first() == Some(&id));
+            let (was, is) = (it.before.contains(&id), it.after.contains(&id));
+            comes += usize::from(is && !was);
+            goes += usize::from(was && !is);
+            gets += if is && !was { it.bytes } else { 0 };
+            gives += if was && !is { it.bytes } else { 0 };
+        }
+        table.row(vec![
+            id.to_string(),
+            broker.node.rack.clone().unwrap_or_else(|| "-".to_owned()),
+            leads.to_string(),
+            leads_then.to_string(),
+            holds.to_string(),
+            (holds + comes - goes).to_string(),
+            size(bytes),
+            size(bytes + gets - gives),
+            size(gets),
+        ]);
+    }
+    output.table(&table)?;
+    output.flush()
+}

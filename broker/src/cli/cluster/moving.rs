@@ -1,0 +1,168 @@
+//! `millstream cluster move`: has other brokers keep partitions, while they are used.
+
+use super::moves::{Consent, Move};
+use super::survey::Survey;
+use super::throttle::Throttle;
+use super::{moves, size, steps, told};
+use crate::cli::client::cluster::Place;
+use crate::cli::client::{Brokers, Client, ClientError};
+use crate::cli::failure::{Failure, all_told};
+use crate::cli::output::Output;
+
+#[derive(clap::Args)]
+#[command(
+    after_help = "The partitions stay in use, and keep as many replicas as they have unless --replicas says otherwise. If more \
+brokers are named than that, the partitions are spread over them. Replicas that lie on one of them already stay there as far as \
+possible.
+
+Ctrl-C stops when what is under way has arrived; pressed once more it takes that back.
+
+Examples:
+  millstream cluster move orders:0,3 --to 2,3,4
+  millstream cluster move orders payments --to 4,5,6 --throttle 50000000
+  millstream cluster move orders --to 1,2,3 --replicas 3 --dry-run
+  millstream cluster move --cancel"
+)]
+pub(crate) struct Arguments {
+    /// All partitions of a topic, or the named ones
+    #[arg(value_name = "TOPIC[:PARTITION,...]", required_unless_present = "cancel", value_parser = selection)]
+    selections: Vec<Selection>,
+    #[command(flatten)]
+    brokers: Brokers,
+    /// Ids of those that are to have them
+    #[arg(long, value_name = "BROKER,...", value_delimiter = ',', required_unless_present = "cancel")]
+    to: Vec<i32>,
+    /// How many of them are to have each partition
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
+    replicas: Option<u8>,
+    #[command(flatten)]
+    consent: Consent,
+    /// No broker sends or fetches more for this, in bytes a second
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    throttle: Option<u64>,
+    /// Leave it to the cluster; `millstream cluster status` shows how far it is
+    #[arg(long, conflicts_with = "throttle")]
+    no_wait: bool,
+    /// Take back what is under way, all or of the named partitions
+    #[arg(long, conflicts_with_all = ["to", "replicas", "throttle", "no_wait"])]
+    cancel: bool,
+    /// Only show the plan, for programs
+    #[arg(long, conflicts_with = "cancel")]
+    json: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Selection {
+    topic: String,
+    /// Empty: all.
+    partitions: Vec<i32>,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let mut client = Client::connect(&arguments.brokers)?;
+    let survey = Survey::take_whole(&mut client)?;
+    let places = places(&survey, &arguments.selections)?;
+    if arguments.cancel {
+        return cancel(&mut client, arguments, &survey, &places);
+    }
+    if let Some(place) = places.iter().find(|place| survey.reassignments.contains_key(*place)) {
+        let next = "wait for it, or take it back with `millstream cluster move --cancel`";
+        return Err(Failure::failed(format!("{} is on its way already", told(place))).next(next));
+    }
+    let planned = moves::spread(&survey, &places, &arguments.to, arguments.replicas.map(usize::from))?;
+    let mut output = Output::stdout();
+    if arguments.json {
+        return moves::json(&mut output, &planned);
+    }
+    if planned.is_empty() {
+        output.line("Everything is there already.")?;
+        return output.flush();
+    }
+    moves::print(&mut output, &planned)?;
+    let bytes = size(planned.iter().map(Move::copied_bytes).sum());
+    if !arguments.consent.is_given(&format!("copy {bytes}"))? {
+        return Ok(());
+    }
+    if arguments.no_wait {
+        return steps::begin(&mut client, &planned);
+    }
+    steps::carry_out(&mut client, &survey, &planned, arguments.throttle)
+}
+
+/// Also takes away the limits that a command which did not live to its end may have left.
+fn cancel(
+    client: &mut Client,
+    arguments: &Arguments,
+    survey: &Survey,
+    places: &[Place],
+) -> Result<(), Failure> {
+    let is_meant = |place: &&Place| arguments.selections.is_empty() || places.contains(place);
+    let under_way: Vec<Place> = survey.reassignments.keys().filter(is_meant).cloned().collect();
+    let mut output = Output::stdout();
+    for place in &under_way {
+        output.line(&told(place))?;
+    }
+    if under_way.is_empty() {
+        output.line("Nothing is under way.")?;
+    }
+    output.flush()?;
+    if !under_way.is_empty() && !arguments.consent.is_given("take these back")? {
+        return Ok(());
+    }
+    let topics: Vec<String> = places.iter().chain(&under_way).map(|(topic, _)| topic.clone()).collect();
+    let is_all = under_way.len() == survey.reassignments.len();
+    steps::take_back(client, under_way.into_iter())?;
+    if !is_all {
+        return Ok(());
+    }
+    all_told(Throttle::over(survey, topics.into_iter()).lift(client))
+}
+
+fn places(survey: &Survey, selections: &[Selection]) -> Result<Vec<Place>, Failure> {
+    let mut places = Vec::new();
+    for Selection { topic, partitions } in selections {
+        let mut all = survey.partitions.keys().filter(|(name, _)| name == topic).peekable();
+        if all.peek().is_none() {
+            return Err(ClientError::NoSuchTopic(topic.clone()).into());
+        }
+        let all: Vec<Place> = all.cloned().collect();
+        let missing = partitions.iter().find(|index| !all.iter().any(|(_, there)| there == *index));
+        if let Some(index) = missing {
+            return Err(Failure::failed(format!("topic {topic} has no partition {index}")));
+        }
+        places
+            .extend(all.into_iter().filter(|(_, index)| partitions.is_empty() || partitions.contains(index)));
+    }
+    places.sort();
+    places.dedup();
+    Ok(places)
+}
+
+fn selection(text: &str) -> Result<Selection, String> {
+    let (topic, partitions) = text.split_once(':').map_or((text, None), |(topic, rest)| (topic, Some(rest)));
+    let partitions: Result<Vec<i32>, _> =
+        partitions.iter().flat_map(|it| it.split(',')).map(str::parse).collect();
+    match partitions {
+        Ok(partitions) if !topic.is_empty() => Ok(Selection { topic: topic.to_owned(), partitions }),
+        _ => Err("expected TOPIC or TOPIC:PARTITION,..., such as orders:0,3".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn topics_are_named_whole_or_by_partitions() {
+        let is = |text, topic: &str, partitions: &[i32]| {
+            let expected = Selection { topic: topic.to_owned(), partitions: partitions.to_vec() };
+            assert_eq!(selection(text), Ok(expected));
+        };
+        is("orders", "orders", &[]);
+        is("orders:3", "orders", &[3]);
+        is("orders:0,3", "orders", &[0, 3]);
+        for bad in ["", ":1", "orders:", "orders:x", "orders:1,"] {
+            assert!(selection(bad).is_err(), "{bad}");
+        }
+    }
+}

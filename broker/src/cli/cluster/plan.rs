@@ -1,0 +1,369 @@
+//! Where partitions are to lie so that brokers share the load, with little to copy. It only computes.
+//!
+//! Three steps, each on what the one before left: replicas on brokers that are not to have any get another place; brokers
+//! far above or below their share give and get; brokers that lead too many partitions leave some to another replica. A
+//! partition keeps its count of replicas, and never has them in fewer racks for the sake of the load.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// One that is to have its share.
+#[derive(Clone, Debug)]
+pub(super) struct Broker {
+    pub(super) id: i32,
+    pub(super) rack: Option<String>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Partition {
+    /// The first is to lead.
+    pub(super) replicas: Vec<i32>,
+    /// Of one replica.
+    pub(super) bytes: u64,
+}
+
+/// In the place of a replica that is still to be made.
+pub(super) const NOBODY: i32 = -1;
+
+/// There are fewer brokers than this partition has replicas.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct TooFewBrokers {
+    pub(super) partition: usize,
+}
+
+/// As near to its share a broker is left alone: what more precision brings is not worth the copying.
+const SLACK_PERCENT: u64 = 10;
+/// What a replica counts at least: one without records has its cost, too, and may grow.
+const REPLICA_BYTES_MIN: u64 = 64 << 10;
+/// How often all replicas are gone through. Each move brings two brokers nearer to each other, so it comes to an end by
+/// itself, and much earlier.
+const ROUNDS_MAX: usize = 100;
+/// Of a replica on a broker that is not to have any.
+const ELSEWHERE: usize = usize::MAX;
+
+/// The replicas of each partition as they should be.
+pub(super) fn plan(brokers: &[Broker], partitions: &[Partition]) -> Result<Vec<Vec<i32>>, TooFewBrokers> {
+    let mut layout = Layout::of(brokers, partitions);
+    layout.leave_others()?;
+    for _ in 0..ROUNDS_MAX {
+        // Not `||`: what does not fit without passing a share is looked at when the rest has moved.
+        let has_moved = layout.share_bytes(Fit::WithinShare) | layout.share_bytes(Fit::Nearer);
+        if !has_moved {
+            break;
+        }
+    }
+    layout.share_leaders();
+    let ids = |it: Replicas| it.on.into_iter().map(|at| brokers[at].id).collect();
+    Ok(layout.partitions.into_iter().map(ids).collect())
+}
+
+/// Brokers and partitions by their places in what was given.
+struct Layout<'a> {
+    partitions: Vec<Replicas>,
+    loads: Vec<Load<'a>>,
+}
+
+struct Replicas {
+    on: Vec<usize>,
+    bytes: u64,
+}
+
+struct Load<'a> {
+    rack: Option<&'a str>,
+    bytes: u64,
+    /// Bytes and partition of each replica.
+    held: BTreeSet<(u64, usize)>,
+}
+
+/// Which replicas may go from a fuller broker to an emptier one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fit {
+    /// Those with which neither passes its share: nothing is copied twice.
+    WithinShare,
+    /// Those that bring them nearer, unless they would as good as change places.
+    Nearer,
+}
+
+impl<'a> Layout<'a> {
+    fn of(brokers: &'a [Broker], partitions: &[Partition]) -> Self {
+        let places: BTreeMap<i32, usize> =
+            brokers.iter().enumerate().map(|(at, broker)| (broker.id, at)).collect();
+        let place = |id: &i32| places.get(id).copied().unwrap_or(ELSEWHERE);
+        let replicas = |it: &Partition| Replicas {
+            on: it.replicas.iter().map(place).collect(),
+            bytes: it.bytes.max(REPLICA_BYTES_MIN),
+        };
+        let load = |it: &'a Broker| Load { rack: it.rack.as_deref(), bytes: 0, held: BTreeSet::new() };
+        let partitions: Vec<Replicas> = partitions.iter().map(replicas).collect();
+        let mut loads: Vec<Load<'_>> = brokers.iter().map(load).collect();
+        for (at, partition) in partitions.iter().enumerate() {
+            for broker in partition.on.iter().filter(|broker| **broker != ELSEWHERE) {
+                loads[*broker].add(partition.bytes, at);
+            }
+        }
+        Self { partitions, loads }
+    }
+
+    /// The largest find their places first, so that the small ones can fill the gaps.
+    fn leave_others(&mut self) -> Result<(), TooFewBrokers> {
+        let mut order: Vec<usize> = (0..self.partitions.len()).collect();
+        order.sort_by_key(|at| std::cmp::Reverse(self.partitions[*at].bytes));
+        for at in order {
+            while self.partitions[at].on.contains(&ELSEWHERE) {
+                let free = (0..self.loads.len()).filter(|to| !self.partitions[at].on.contains(to));
+                let best =
+                    free.min_by_key(|to| (self.shares_rack(at, ELSEWHERE, *to), self.loads[*to].bytes));
+                self.shift(at, ELSEWHERE, best.ok_or(TooFewBrokers { partition: at })?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Goes through the replicas once, from the fullest broker on. Whether something moved.
+    fn share_bytes(&mut self, fit: Fit) -> bool {
+        let share = Share::of(self.loads.iter().map(|load| load.bytes));
+        let mut order: Vec<usize> = (0..self.loads.len()).collect();
+        order.sort_by_key(|broker| std::cmp::Reverse(self.loads[*broker].bytes));
+        let mut has_moved = false;
+        for from in order {
+            let mut held: Vec<(u64, usize)> = self.loads[from].held.iter().copied().collect();
+            if fit == Fit::WithinShare {
+                held.reverse();
+            }
+            for (bytes, at) in held {
+                if let Some(to) = self.taker(&share, fit, from, bytes, at) {
+                    self.shift(at, from, to);
+                    has_moved = true;
+                }
+            }
+        }
+        has_moved
+    }
+
+    /// The emptiest broker that may take a replica and should.
+    fn taker(&self, share: &Share, fit: Fit, from: usize, bytes: u64, at: usize) -> Option<usize> {
+        let high = self.loads[from].bytes;
+        let takes = |to: &usize| {
+            let low = self.loads[*to].bytes;
+            let bytes_max = match fit {
+                Fit::WithinShare => high.saturating_sub(share.fair).min(share.fair.saturating_sub(low)),
+                Fit::Nearer => high.saturating_sub(low) / 4 * 3,
+            };
+            bytes <= bytes_max && (high > share.most || low < share.least) && self.may_go(at, from, *to)
+        };
+        (0..self.loads.len()).filter(takes).min_by_key(|to| self.loads[*to].bytes)
+    }
+
+    fn may_go(&self, at: usize, from: usize, to: usize) -> bool {
+        !self.partitions[at].on.contains(&to)
+            && (!self.shares_rack(at, from, to) || self.shares_rack(at, from, from))
+    }
+
+    /// Whether a replica has others of its partition in its rack once it went from one broker to the other.
+    fn shares_rack(&self, at: usize, from: usize, to: usize) -> bool {
+        let mut others = self.partitions[at].on.iter().filter(|on| **on != from && **on != ELSEWHERE);
+        others.any(|on| self.loads[*on].rack == self.loads[to].rack)
+    }
+
+    fn shift(&mut self, at: usize, from: usize, to: usize) {
+        let partition = &mut self.partitions[at];
+        *partition.on.iter_mut().find(|on| **on == from).expect("it lies there") = to;
+        if let Some(load) = self.loads.get_mut(from) {
+            load.bytes -= partition.bytes;
+            load.held.remove(&(partition.bytes, at));
+        }
+        self.loads[to].add(partition.bytes, at);
+    }
+
+    /// The first replica leads. Who leads too many leaves some to the broker among the others that leads the fewest.
+    fn share_leaders(&mut self) {
+        let mut leads = vec![0; self.loads.len()];
+        self.partitions.iter().filter_map(|it| it.on.first()).for_each(|leader| leads[*leader] += 1);
+        let share = Share::of(leads.iter().copied());
+        for _ in 0..ROUNDS_MAX {
+            let mut has_changed = false;
+            for partition in &mut self.partitions {
+                let fewest = (0..partition.on.len()).min_by_key(|place| leads[partition.on[*place]]);
+                let Some(fewest) = fewest else { continue };
+                let (high, low) = (partition.on[0], partition.on[fewest]);
+                let is_due = leads[high] > share.most || leads[low] < share.least;
+                if is_due && leads[low] + 1 < leads[high] {
+                    partition.on.swap(0, fewest);
+                    leads[high] -= 1;
+                    leads[low] += 1;
+                    has_changed = true;
+                }
+            }
+            if !has_changed {
+                return;
+            }
+        }
+    }
+}
+
+impl Load<'_> {
+    fn add(&mut self, bytes: u64, at: usize) {
+        self.bytes += bytes;
+        self.held.insert((bytes, at));
+    }
+}
+
+/// What each broker would have if all had the same, and how far from it one may be.
+struct Share {
+    fair: u64,
+    most: u64,
+    least: u64,
+}
+
+impl Share {
+    fn of(loads: impl ExactSizeIterator<Item = u64>) -> Self {
+        let count = loads.len().max(1) as u64;
+        let fair = loads.sum::<u64>() / count;
+        let slack = fair / 100 * SLACK_PERCENT + fair % 100 * SLACK_PERCENT / 100;
+        Self { fair, most: fair + slack, least: fair - slack }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::time::{ClockId, clock_gettime};
+
+    use super::*;
+
+    const SEEDS: u64 = 100;
+
+    /// Numbers that a seed decides.
+    struct Chance(u64);
+
+    impl Chance {
+        fn below(&mut self, end: u64) -> u64 {
+            self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            (self.0 >> 33) % end
+        }
+    }
+
+    fn brokers(count: i32, racks: i32) -> Vec<Broker> {
+        let rack = |id: i32| (racks > 0).then(|| format!("r{}", id % racks.max(1)));
+        (1..=count).map(|id| Broker { id, rack: rack(id) }).collect()
+    }
+
+    /// Replicas where chance put them, more of them on the first brokers.
+    fn partitions(chance: &mut Chance, brokers: u64, count: u64, replicas: usize) -> Vec<Partition> {
+        let mut partition = || {
+            let mut chosen = Vec::new();
+            while chosen.len() < replicas {
+                let end = 1 + chance.below(brokers);
+                let id = 1 + i32::try_from(chance.below(end.max(replicas as u64))).unwrap();
+                if !chosen.contains(&id) {
+                    chosen.push(id);
+                }
+            }
+            let bytes = REPLICA_BYTES_MIN << chance.below(12);
+            Partition { replicas: chosen, bytes: bytes + chance.below(bytes) }
+        };
+        (0..count).map(|_| partition()).collect()
+    }
+
+    fn moved(partitions: &[Partition], planned: &[Vec<i32>]) -> Vec<Partition> {
+        let one =
+            |(it, replicas): (&Partition, &Vec<i32>)| Partition { replicas: replicas.clone(), ..it.clone() };
+        partitions.iter().zip(planned).map(one).collect()
+    }
+
+    /// Between the broker with the most and the one with the least: bytes, and partitions led.
+    fn spread(brokers: &[Broker], partitions: &[Partition]) -> (u64, usize) {
+        let bytes =
+            |id| partitions.iter().filter(|it| it.replicas.contains(&id)).map(|it| it.bytes).sum::<u64>();
+        let bytes: Vec<u64> = brokers.iter().map(|broker| bytes(broker.id)).collect();
+        let leads = |id| partitions.iter().filter(|it| it.replicas[0] == id).count();
+        let leads: Vec<usize> = brokers.iter().map(|broker| leads(broker.id)).collect();
+        let between =
+            (bytes.iter().max().unwrap() - bytes.iter().min().unwrap(), leads.iter().max().unwrap());
+        (between.0, between.1 - leads.iter().min().unwrap())
+    }
+
+    fn racks(brokers: &[Broker], replicas: &[i32]) -> usize {
+        let rack = |id: &i32| brokers.iter().find(|broker| broker.id == *id).map(|broker| &broker.rack);
+        replicas.iter().map(rack).collect::<BTreeSet<_>>().len()
+    }
+
+    fn copied(partitions: &[Partition], planned: &[Vec<i32>]) -> u64 {
+        let new = |(it, after): (&Partition, &Vec<i32>)| {
+            it.bytes * after.iter().filter(|id| !it.replicas.contains(id)).count() as u64
+        };
+        partitions.iter().zip(planned).map(new).sum()
+    }
+
+    #[test]
+    fn whatever_the_cluster_nothing_gets_worse_and_a_second_plan_is_empty() {
+        for seed in 0..SEEDS {
+            let mut chance = Chance(seed);
+            let count = 3 + chance.below(9);
+            let brokers = brokers(i32::try_from(count).unwrap(), i32::try_from(chance.below(5)).unwrap());
+            let (of, replicas) = (1 + chance.below(120), 1 + usize::try_from(chance.below(3)).unwrap());
+            let before = partitions(&mut chance, count, of, replicas);
+            let planned = plan(&brokers, &before).unwrap();
+            let after = moved(&before, &planned);
+            for (before, after) in before.iter().zip(&after) {
+                let different: BTreeSet<_> = after.replicas.iter().collect();
+                assert_eq!(different.len(), before.replicas.len(), "seed {seed}");
+                let (was, is) = (racks(&brokers, &before.replicas), racks(&brokers, &after.replicas));
+                assert!(is >= was, "seed {seed}: {before:?} to {after:?}");
+            }
+            let (was, is) = (spread(&brokers, &before), spread(&brokers, &after));
+            assert!(is.0 <= was.0, "seed {seed}: {was:?} to {is:?}");
+            // With few partitions, or one replica of each, not every broker can lead its share.
+            let can_share = replicas == 3 && of > 10 * count;
+            let slack = 2 + usize::try_from(of / count / 5).unwrap();
+            assert!(!can_share || is.1 <= was.1.max(slack), "seed {seed}: {was:?} to {is:?}");
+            assert_eq!(plan(&brokers, &after).unwrap(), planned, "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn a_broker_that_is_to_go_is_emptied_and_the_others_keep_what_they_have() {
+        for seed in 0..SEEDS {
+            let mut chance = Chance(seed);
+            let all = brokers(7, 7);
+            let even: Vec<Partition> = partitions(&mut chance, 7, 200, 3);
+            let even = moved(&even, &plan(&all, &even).unwrap());
+            let planned = plan(&all[..6], &even).unwrap();
+            assert!(planned.iter().all(|replicas| !replicas.contains(&7)), "seed {seed}");
+            let lay_there: u64 = even.iter().filter(|it| it.replicas.contains(&7)).map(|it| it.bytes).sum();
+            let (copied, fair) = (copied(&even, &planned), lay_there + lay_there / 4);
+            assert!(copied <= fair, "seed {seed}: {copied} for {lay_there}");
+        }
+    }
+
+    #[test]
+    fn a_new_broker_gets_its_share_and_no_more_is_copied() {
+        let even = |at: i32| Partition { replicas: vec![1 + at % 4, 1 + (at + 1) % 4], bytes: 10 << 20 };
+        let before: Vec<Partition> = (0..200).map(even).collect();
+        assert_eq!(copied(&before, &plan(&brokers(4, 0), &before).unwrap()), 0);
+        let planned = plan(&brokers(5, 0), &before).unwrap();
+        let got = planned.iter().filter(|replicas| replicas.contains(&5)).count();
+        assert!((72..=80).contains(&got), "{got} of 400 replicas");
+        assert_eq!(copied(&before, &planned), got as u64 * (10 << 20));
+        assert!(spread(&brokers(5, 0), &moved(&before, &planned)).1 <= 8);
+    }
+
+    #[test]
+    fn replicas_that_nobody_has_yet_are_spread_over_racks() {
+        let one = Partition { replicas: vec![1, NOBODY, NOBODY], bytes: 0 };
+        let planned = plan(&brokers(6, 3), &[one]).unwrap();
+        assert_eq!(racks(&brokers(6, 3), &planned[0]), 3, "{planned:?}");
+        let three = Partition { replicas: vec![1, 2, 3], bytes: 0 };
+        assert_eq!(plan(&brokers(2, 0), &[three]), Err(TooFewBrokers { partition: 0 }));
+    }
+
+    #[test]
+    fn ten_thousand_partitions_are_planned_within_a_second() {
+        let mut chance = Chance(1);
+        let before = partitions(&mut chance, 30, 10_000, 3);
+        // What other programs take of the CPU does not count.
+        let now = || clock_gettime(ClockId::ThreadCPUTime);
+        let began = now();
+        plan(&brokers(30, 3), &before).unwrap();
+        let took = now() - began;
+        assert!(took.tv_sec < 1, "{took:?}");
+    }
+}

@@ -1,0 +1,257 @@
+//! `millstream cluster status`.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::survey::{Broker, Survey};
+use super::{ids, size};
+use crate::cli::client::cluster::{Keeper, Quorum};
+use crate::cli::client::{Brokers, Client};
+use crate::cli::failure::Failure;
+use crate::cli::output::{JSON_VERSION, Output, Table};
+use findings::{Finding, Moving};
+
+mod findings;
+
+#[derive(clap::Args)]
+#[command(
+    after_help = "Ends with 1 if something is wrong: a partition without leader, with too few replicas in sync or under its \
+min.insync.replicas, a broker or controller that is not heard. Partitions that move are no fault.
+
+Examples:
+  millstream cluster status
+  millstream cluster status --bootstrap broker-1,broker-2 || echo 'look after the cluster'
+  millstream cluster status --json | jq '.partitions[] | select(.is_without_leader)'"
+)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    brokers: Brokers,
+    /// For programs
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Serialize)]
+struct Listing {
+    version: u32,
+    cluster_id: String,
+    /// What is wrong, in words; empty if nothing is.
+    wrong: Vec<String>,
+    brokers: Vec<Row>,
+    /// Null where nobody tells.
+    controllers: Option<Controllers>,
+    /// Only those that lack something.
+    partitions: Vec<Finding>,
+    moving: Vec<Moving>,
+}
+
+#[derive(Serialize)]
+struct Row {
+    id: i32,
+    address: String,
+    rack: Option<String>,
+    is_fenced: bool,
+    leads: usize,
+    holds: usize,
+    /// Null where the broker does not say.
+    bytes: Option<u64>,
+    free_bytes: Option<u64>,
+    trouble: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Controllers {
+    leader: i32,
+    epoch: i32,
+    voters: Vec<Controller>,
+    observers: Vec<Controller>,
+}
+
+#[derive(Serialize)]
+struct Controller {
+    id: i32,
+    /// Records of the metadata log that it lacks.
+    behind: i64,
+    /// Since the leader last heard of it; null if it never did.
+    silent_ms: Option<i64>,
+}
+
+/// A controller asks for more every half second.
+const SILENT_MS_MAX: i64 = 10_000;
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let mut client = Client::connect(&arguments.brokers)?;
+    // Without controllers the brokers go on, and are shown.
+    let (quorum, reassignments) = match client.quorum() {
+        Ok(quorum) => (Ok(quorum), client.retry(Client::reassignments)?),
+        Err(error) => (Err(error), BTreeMap::new()),
+    };
+    let survey = Survey::take(&mut client, reassignments)?;
+    let partitions = findings::find(&mut client, &survey)?;
+    let mut listing = Listing {
+        version: JSON_VERSION,
+        wrong: Vec::new(),
+        brokers: survey.brokers.iter().map(|broker| row(&survey, broker)).collect(),
+        controllers: quorum.as_ref().ok().map(controllers),
+        partitions,
+        moving: findings::moving(&survey),
+        cluster_id: survey.cluster_id,
+    };
+    listing.wrong.extend(quorum.err().map(|error| format!("no word of the controllers: {error}")));
+    listing.wrong.extend(wrong(&listing));
+    let mut output = Output::stdout();
+    if arguments.json {
+        output.json(&listing)?
+    } else {
+        print(&mut output, &listing)?
+    }
+    output.flush()?;
+    if listing.wrong.is_empty() { Ok(()) } else { Err(Failure::failed(listing.wrong.join("; "))) }
+}
+
+fn row(survey: &Survey, broker: &Broker) -> Row {
+    let id = broker.node.id;
+    let partitions = survey.partitions.values();
+    Row {
+        id,
+        address: broker.node.address.clone(),
+        rack: broker.node.rack.clone(),
+        is_fenced: broker.node.is_fenced,
+        leads: partitions.clone().filter(|partition| partition.leader == Some(id)).count(),
+        holds: partitions.filter(|partition| partition.replicas.contains(&id)).count(),
+        bytes: broker.free_bytes.map(|_| broker.held.values().sum()),
+        free_bytes: broker.free_bytes,
+        trouble: broker.trouble.clone(),
+    }
+}
+
+fn controllers(quorum: &Quorum) -> Controllers {
+    let controller = |it: &Keeper| Controller { id: it.id, behind: it.behind, silent_ms: it.silent_ms };
+    Controllers {
+        leader: quorum.leader,
+        epoch: quorum.epoch,
+        voters: quorum.voters.iter().map(controller).collect(),
+        observers: quorum.observers.iter().map(controller).collect(),
+    }
+}
+
+fn wrong(listing: &Listing) -> Vec<String> {
+    let mut wrong = Vec::new();
+    for broker in &listing.brokers {
+        wrong.extend(broker.trouble.as_ref().map(|trouble| format!("broker {}: {trouble}", broker.id)));
+        if broker.is_fenced && broker.holds > 0 {
+            wrong.push(format!("broker {} is down", broker.id));
+        }
+    }
+    if let Some(controllers) = &listing.controllers {
+        let others = controllers.voters.iter().filter(|voter| voter.id != controllers.leader);
+        let silent = others.filter(|voter| voter.silent_ms.is_none_or(|silent| silent > SILENT_MS_MAX));
+        wrong.extend(silent.map(|voter| format!("controller {} is not heard", voter.id)));
+    }
+    let mut count = |is_so: fn(&Finding) -> bool, what: &str| {
+        let count = listing.partitions.iter().filter(|partition| is_so(partition)).count();
+        if count > 0 {
+            let s = if count == 1 { "" } else { "s" };
+            wrong.push(format!("{count} partition{s} {what}"));
+        }
+    };
+    count(|partition| partition.is_without_leader, "without leader");
+    count(|partition| partition.is_under_replicated, "under-replicated");
+    count(|partition| partition.is_under_min_isr, "under min.insync.replicas");
+    wrong
+}
+
+fn print(output: &mut Output<'_>, listing: &Listing) -> Result<(), Failure> {
+    let or_unknown = |bytes: Option<u64>| bytes.map_or_else(|| "?".to_owned(), size);
+    let mut table = Table::new(&["BROKER", "ADDRESS", "RACK", "STATE", "LEADS", "HOLDS", "SIZE", "FREE"]);
+    for broker in &listing.brokers {
+        let state = match (broker.is_fenced, &broker.trouble) {
+            (true, _) => "fenced",
+            (_, Some(_)) => "in trouble",
+            _ => "up",
+        };
+        table.row(vec![
+            broker.id.to_string(),
+            broker.address.clone(),
+            broker.rack.clone().unwrap_or_else(|| "-".to_owned()),
+            state.to_owned(),
+            broker.leads.to_string(),
+            broker.holds.to_string(),
+            or_unknown(broker.bytes),
+            or_unknown(broker.free_bytes),
+        ]);
+    }
+    output.table(&table)?;
+    if let Some(controllers) = &listing.controllers {
+        output.line("")?;
+        print_controllers(output, controllers)?;
+    }
+    if !listing.partitions.is_empty() {
+        output.line("")?;
+        print_partitions(output, &listing.partitions)?;
+    }
+    if !listing.moving.is_empty() {
+        output.line("")?;
+        print_moving(output, &listing.moving)?;
+    }
+    if listing.wrong.is_empty() {
+        output.line("")?;
+        output.line("Nothing is wrong.")?;
+    }
+    Ok(())
+}
+
+fn print_controllers(output: &mut Output<'_>, controllers: &Controllers) -> Result<(), Failure> {
+    let mut table = Table::new(&["METADATA", "ROLE", "BEHIND", "LAST HEARD"]);
+    let voters = controllers.voters.iter().map(|it| (it, "voter"));
+    for (it, role) in voters.chain(controllers.observers.iter().map(|it| (it, "observer"))) {
+        let heard = |ms: i64| format!("{}.{} s ago", ms / 1000, ms % 1000 / 100);
+        table.row(vec![
+            it.id.to_string(),
+            if it.id == controllers.leader && role == "voter" { "leader" } else { role }.to_owned(),
+            it.behind.to_string(),
+            it.silent_ms.map_or_else(|| "never".to_owned(), heard),
+        ]);
+    }
+    output.table(&table)
+}
+
+fn print_partitions(output: &mut Output<'_>, partitions: &[Finding]) -> Result<(), Failure> {
+    let mut table = Table::new(&["PARTITION", "WRONG", "LEADER", "REPLICAS", "IN SYNC", "BEHIND"]);
+    for it in partitions {
+        let wrong = [
+            (it.is_without_leader, "no leader"),
+            (it.is_under_replicated, "under-replicated"),
+            (it.is_under_min_isr, "under min.insync.replicas"),
+        ];
+        let wrong = wrong.into_iter().filter(|(is_so, _)| *is_so).map(|(_, what)| what);
+        let behind = it.behind.iter().map(|behind| match behind.offsets {
+            Some(offsets) => format!("{} by {offsets}", behind.broker),
+            None => format!("{} by ?", behind.broker),
+        });
+        table.row(vec![
+            super::told(&(it.topic.clone(), it.partition)),
+            wrong.collect::<Vec<_>>().join(", "),
+            it.leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
+            ids(&it.replicas),
+            ids(&it.isr),
+            behind.collect::<Vec<_>>().join(", "),
+        ]);
+    }
+    output.table(&table)
+}
+
+fn print_moving(output: &mut Output<'_>, moving: &[Moving]) -> Result<(), Failure> {
+    let mut table = Table::new(&["MOVING", "TO", "FROM", "COPIED", "OF"]);
+    for it in moving {
+        table.row(vec![
+            super::told(&(it.topic.clone(), it.partition)),
+            ids(&it.adding),
+            ids(&it.removing),
+            size(it.bytes_copied),
+            size(it.bytes),
+        ]);
+    }
+    output.table(&table)
+}

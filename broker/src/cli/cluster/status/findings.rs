@@ -1,0 +1,149 @@
+//! Partitions that are not as they should be, or not yet where they are to be.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use crate::cli::client::cluster::Place;
+use crate::cli::client::{Client, ClientError, Partition};
+use crate::cli::cluster::survey::Survey;
+
+/// A partition that somebody should look after.
+#[derive(Serialize)]
+pub(super) struct Finding {
+    pub(super) topic: String,
+    pub(super) partition: i32,
+    pub(super) leader: Option<i32>,
+    pub(super) replicas: Vec<i32>,
+    pub(super) isr: Vec<i32>,
+    pub(super) min_insync_replicas: Option<usize>,
+    pub(super) is_without_leader: bool,
+    pub(super) is_under_replicated: bool,
+    pub(super) is_under_min_isr: bool,
+    pub(super) behind: Vec<Behind>,
+}
+
+/// A replica that is not in sync.
+#[derive(Serialize)]
+pub(super) struct Behind {
+    pub(super) broker: i32,
+    /// Null where it, or the leader, does not say.
+    pub(super) offsets: Option<i64>,
+}
+
+/// A partition on its way.
+#[derive(Serialize)]
+pub(super) struct Moving {
+    pub(super) topic: String,
+    pub(super) partition: i32,
+    pub(super) adding: Vec<i32>,
+    pub(super) removing: Vec<i32>,
+    pub(super) bytes: u64,
+    pub(super) bytes_copied: u64,
+}
+
+pub(super) fn find(client: &mut Client, survey: &Survey) -> Result<Vec<Finding>, ClientError> {
+    let mut names: Vec<&String> = survey.partitions.keys().map(|(topic, _)| topic).collect();
+    names.dedup();
+    let least = match client.min_insync_replicas(names.into_iter().cloned()) {
+        Err(ClientError::Unserved { .. }) => BTreeMap::new(),
+        told => told?,
+    };
+    let found = survey.partitions.iter().filter_map(|(place, partition)| {
+        let adding = survey.reassignments.get(place).map_or(0, |it| it.adding.len());
+        judge(place, partition, adding, least.get(&place.0).copied())
+    });
+    let mut found: Vec<Finding> = found.collect();
+    measure(client, survey, &mut found);
+    Ok(found)
+}
+
+/// A replica that is on its way to a new broker is not missed yet.
+fn judge(place: &Place, partition: &Partition, adding: usize, least: Option<usize>) -> Option<Finding> {
+    let Partition { index, leader, replicas, isr, .. } = partition.clone();
+    let is_without_leader = leader.is_none();
+    let expected = replicas.len().saturating_sub(adding);
+    let is_under_replicated = isr.len() < expected;
+    // Kafka: producers of a topic with fewer replicas than that are answered when it has them all.
+    let is_under_min_isr = least.is_some_and(|least| isr.len() < least.min(expected));
+    let behind = replicas.iter().filter(|id| !isr.contains(id));
+    let behind = behind.map(|id| Behind { broker: *id, offsets: None }).collect();
+    (is_without_leader || is_under_replicated || is_under_min_isr).then(|| Finding {
+        topic: place.0.clone(),
+        partition: index,
+        leader,
+        replicas,
+        isr,
+        min_insync_replicas: least,
+        is_without_leader,
+        is_under_replicated,
+        is_under_min_isr,
+        behind,
+    })
+}
+
+/// By how much replicas are behind: the end of their logs, compared with the leader's.
+fn measure(client: &mut Client, survey: &Survey, found: &mut [Finding]) {
+    let mut asked: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
+    for it in found.iter() {
+        for broker in it.behind.iter().map(|behind| behind.broker).chain(it.leader) {
+            asked.entry(broker).or_default().push((it.topic.clone(), it.partition));
+        }
+    }
+    let mut ends: BTreeMap<i32, BTreeMap<Place, i64>> = BTreeMap::new();
+    for (broker, places) in asked {
+        // Whoever said nothing of its directories would not be heard now, either.
+        if survey.broker(broker).is_some_and(|it| !it.node.is_fenced && !it.held.is_empty()) {
+            ends.insert(broker, client.replica_ends(broker, &places).unwrap_or_default());
+        }
+    }
+    for it in found {
+        let place = (it.topic.clone(), it.partition);
+        let end = |broker: i32| ends.get(&broker)?.get(&place).copied();
+        let Some(leader_end) = it.leader.and_then(end) else { continue };
+        for behind in &mut it.behind {
+            behind.offsets = end(behind.broker).map(|end| (leader_end - end).max(0));
+        }
+    }
+}
+
+pub(super) fn moving(survey: &Survey) -> Vec<Moving> {
+    let moving = survey.reassignments.iter().map(|(place, it)| {
+        let bytes = survey.bytes(place);
+        let held = |id: &i32| survey.broker(*id)?.held.get(place).copied();
+        let copied = it.adding.iter().filter_map(held).map(|held| held.min(bytes)).sum();
+        Moving {
+            topic: place.0.clone(),
+            partition: place.1,
+            adding: it.adding.clone(),
+            removing: it.removing.clone(),
+            bytes: bytes * it.adding.len() as u64,
+            bytes_copied: copied,
+        }
+    });
+    moving.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partitions_are_judged_by_what_they_lack() {
+        let judged = |leader, replicas: &[i32], isr: &[i32], adding, least| {
+            let (replicas, isr) = (replicas.to_vec(), isr.to_vec());
+            let partition =
+                Partition { index: 0, leader, leader_epoch: 0, replicas, isr, offline: Vec::new() };
+            let found = judge(&("orders".to_owned(), 0), &partition, adding, Some(least))?;
+            Some((found.is_without_leader, found.is_under_replicated, found.is_under_min_isr))
+        };
+        assert_eq!(judged(Some(1), &[1, 2, 3], &[1, 2, 3], 0, 2), None);
+        assert_eq!(judged(Some(1), &[1, 2, 3], &[1, 2], 0, 2), Some((false, true, false)));
+        assert_eq!(judged(Some(1), &[1, 2, 3], &[1], 0, 2), Some((false, true, true)));
+        assert_eq!(judged(None, &[1], &[1], 0, 1), Some((true, false, false)));
+        assert_eq!(judged(Some(1), &[1], &[1], 0, 2), None);
+        // Broker 3 gets it in the place of broker 1.
+        assert_eq!(judged(Some(1), &[3, 2, 1], &[1, 2], 1, 2), None);
+        assert_eq!(judged(Some(1), &[3, 2, 1], &[1], 1, 1), Some((false, true, false)));
+    }
+}

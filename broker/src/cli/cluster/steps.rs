@@ -1,0 +1,236 @@
+//! Has the cluster move partitions, a few at a time, and waits for them.
+#![allow(clippy::disallowed_methods, reason = "commands run without a reactor and may block")]
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use protocol::error_code::ErrorCode;
+use signal_hook::consts::SIGINT;
+
+use super::moves::Move;
+use super::survey::Survey;
+use super::throttle::Throttle;
+use super::{ids, told};
+use crate::cli::client::cluster::Place;
+use crate::cli::client::{Client, ClientError, Patience};
+use crate::cli::failure::{Failure, all_told};
+use crate::cli::output::Output;
+use crate::cli::progress::{Progress, Unit};
+
+/// What is under way at once, unless one partition alone is more.
+const STEP_PARTITIONS_MAX: usize = 20;
+const STEP_BYTES_MAX: u64 = 10 << 30;
+const PAUSE: Duration = Duration::from_millis(250);
+/// Until the broker that is asked has heard of a change.
+const PATIENCE_FOR_NEWS: Duration = Duration::from_secs(10);
+
+struct Mover<'a> {
+    client: &'a mut Client,
+    interrupts: Interrupts,
+    progress: Progress,
+    /// Of the steps before this one.
+    done_bytes: u64,
+    shown_bytes: u64,
+}
+
+/// Moves, elects the first replicas as leaders, and takes away the limit that it set.
+pub(super) fn carry_out(
+    client: &mut Client,
+    survey: &Survey,
+    moves: &[Move],
+    throttle: Option<u64>,
+) -> Result<(), Failure> {
+    let limits = Throttle::over(survey, moves.iter().map(|it| it.topic.clone()));
+    let interrupts = Interrupts::watch()?;
+    let begun = throttle.map_or(Ok(()), |rate| limits.set(client, moves, rate));
+    let moved = begun.map_err(Failure::from).and_then(|()| {
+        let progress = Progress::new(Unit::Bytes);
+        progress.expect(moves.iter().map(Move::copied_bytes).sum());
+        Mover { client: &mut *client, interrupts, progress, done_bytes: 0, shown_bytes: 0 }.steps(moves)
+    });
+    let left = if throttle.is_some() { limits.lift(client) } else { Vec::new() };
+    match moved {
+        Ok(()) => all_told(left),
+        Err(failure) => {
+            for error in left {
+                Failure::from(error).report();
+            }
+            Err(failure)
+        }
+    }
+}
+
+/// Has the first replica of each partition lead it.
+pub(super) fn elect(client: &mut Client, places: &[Place]) -> Result<(), Failure> {
+    all_told(client.elect_preferred(places)?)
+}
+
+/// Tells the cluster, and leaves it at that.
+pub(super) fn begin(client: &mut Client, moves: &[Move]) -> Result<(), Failure> {
+    let wanted = moves.iter().map(|it| (it.place(), Some(it.after.clone()))).collect();
+    all_told(client.reassign(&wanted)?.into_iter().map(|(_, error)| error).collect())
+}
+
+impl Mover<'_> {
+    fn steps(mut self, moves: &[Move]) -> Result<(), Failure> {
+        let mut left = moves;
+        while !left.is_empty() {
+            let (step, rest) = left.split_at(step_len(left));
+            self.step(step)?;
+            left = rest;
+            if self.interrupts.count() > 0 && !left.is_empty() {
+                let text = format!("stopped: {} of {} partitions were not moved", left.len(), moves.len());
+                return Err(Failure::failed(text).next("the same command goes on from here"));
+            }
+        }
+        self.progress.finish();
+        elect(self.client, &moves.iter().map(Move::place).collect::<Vec<_>>())
+    }
+
+    fn step(&mut self, step: &[Move]) -> Result<(), Failure> {
+        let wanted = step.iter().map(|it| (it.place(), Some(it.after.clone()))).collect();
+        let failed: BTreeMap<Place, ClientError> = self.client.reassign(&wanted)?.into_iter().collect();
+        let begun: Vec<&Move> = step.iter().filter(|it| !failed.contains_key(&it.place())).collect();
+        self.wait(&begun)?;
+        self.arrive(&begun)?;
+        self.done_bytes += step.iter().map(Move::copied_bytes).sum::<u64>();
+        self.show(self.done_bytes);
+        all_told(failed.into_values().collect())
+    }
+
+    fn wait(&mut self, begun: &[&Move]) -> Result<(), Failure> {
+        let mut is_warned = false;
+        loop {
+            let under_way = self.client.retry(Client::reassignments)?;
+            if !begun.iter().any(|it| under_way.contains_key(&it.place())) {
+                return Ok(());
+            }
+            match self.interrupts.count() {
+                0 => {}
+                1 if is_warned => {}
+                1 => {
+                    is_warned = true;
+                    let text = "stops when what is under way has arrived; Ctrl-C once more takes it back";
+                    self.progress.aside(|| eprintln!("millstream: {text}"));
+                }
+                _ => return self.take_back(begun),
+            }
+            let copied = self.copied(begun);
+            self.show(self.done_bytes + copied);
+            thread::sleep(PAUSE);
+        }
+    }
+
+    /// By how much their new replicas have grown. Nothing depends on it, so a broker that does not say counts as none.
+    fn copied(&mut self, begun: &[&Move]) -> u64 {
+        let mut arriving: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
+        for it in begun {
+            it.arriving().for_each(|id| arriving.entry(id).or_default().push(it.place()));
+        }
+        let bytes: BTreeMap<Place, u64> = begun.iter().map(|it| (it.place(), it.bytes)).collect();
+        let mut copied = 0;
+        for (broker, places) in arriving {
+            let dirs = self.client.log_dirs_of(broker, Some(&places)).unwrap_or_default();
+            for topic in dirs.into_iter().flat_map(|dir| dir.topics) {
+                copied += topic.partitions.iter().fold(0, |sum, it| {
+                    let whole = bytes.get(&(topic.name.clone(), it.partition_index)).copied().unwrap_or(0);
+                    sum + whole.min(it.partition_size.try_into().unwrap_or(0))
+                });
+            }
+        }
+        copied
+    }
+
+    fn show(&mut self, bytes: u64) {
+        self.progress.advance(bytes.saturating_sub(self.shown_bytes));
+        self.shown_bytes = self.shown_bytes.max(bytes);
+    }
+
+    /// Looks whether they are where they were to go: somebody else may have taken them back.
+    fn arrive(&mut self, begun: &[&Move]) -> Result<(), Failure> {
+        let mut patience = Patience::new(PATIENCE_FOR_NEWS);
+        loop {
+            let topics = self.client.retry(Client::topics)?;
+            let now = |it: &Move| {
+                let topic = topics.iter().find(|topic| topic.name == it.topic)?;
+                topic.partition(it.partition).map(|partition| partition.replicas.clone())
+            };
+            let astray = begun.iter().find_map(|it| {
+                let on = now(it).filter(|on| *on != it.after)?;
+                Some(format!("{} is on {} and not on {}", told(&it.place()), ids(&on), ids(&it.after)))
+            });
+            let Some(astray) = astray else { break };
+            if !patience.wait() {
+                return Err(Failure::failed(format!("{astray}: the move was taken back")));
+            }
+        }
+        self.progress.aside(|| {
+            let mut output = Output::stdout();
+            for it in begun {
+                output.line(&format!("{} is on {}", told(&it.place()), ids(&it.after)))?;
+            }
+            output.flush()
+        })
+    }
+
+    fn take_back(&mut self, begun: &[&Move]) -> Result<(), Failure> {
+        take_back(self.client, begun.iter().map(|it| it.place()))?;
+        Err(Failure::failed("stopped: what was under way is back where it was"))
+    }
+}
+
+/// What has arrived meanwhile stays where it is.
+pub(super) fn take_back(client: &mut Client, places: impl Iterator<Item = Place>) -> Result<(), Failure> {
+    let wanted: BTreeMap<Place, Option<Vec<i32>>> = places.map(|place| (place, None)).collect();
+    if wanted.is_empty() {
+        return Ok(());
+    }
+    let failed = client.reassign(&wanted)?.into_iter().map(|(_, error)| error);
+    let arrived = Some(ErrorCode::NO_REASSIGNMENT_IN_PROGRESS);
+    all_told(failed.filter(|error| error.code() != arrived).collect())
+}
+
+fn step_len(moves: &[Move]) -> usize {
+    let mut bytes = 0;
+    let fits = moves.iter().take(STEP_PARTITIONS_MAX).take_while(|it| {
+        bytes += it.copied_bytes();
+        bytes <= STEP_BYTES_MAX
+    });
+    fits.count().max(1)
+}
+
+/// How often somebody pressed Ctrl-C: once to stop soon, twice to stop now.
+struct Interrupts {
+    is_pressed: Arc<AtomicBool>,
+    times: usize,
+}
+
+impl Interrupts {
+    fn watch() -> Result<Self, Failure> {
+        let is_pressed = Arc::new(AtomicBool::new(false));
+        signal_hook::flag::register(SIGINT, is_pressed.clone())
+            .map_err(|error| Failure::failed(format!("cannot watch for Ctrl-C: {error}")))?;
+        Ok(Self { is_pressed, times: 0 })
+    }
+
+    fn count(&mut self) -> usize {
+        self.times += usize::from(self.is_pressed.swap(false, Ordering::Relaxed));
+        self.times
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_is_a_few_partitions_or_a_large_one() {
+        let one = |bytes| Move { topic: String::new(), partition: 0, before: vec![1], after: vec![2], bytes };
+        assert_eq!(step_len(&vec![one(1); 50]), STEP_PARTITIONS_MAX);
+        assert_eq!(step_len(&[one(STEP_BYTES_MAX / 2), one(STEP_BYTES_MAX / 2), one(1)]), 2);
+        assert_eq!(step_len(&[one(STEP_BYTES_MAX * 2), one(1)]), 1);
+    }
+}

@@ -1,0 +1,70 @@
+//! A limit to what brokers send and fetch for partitions on their way, so that clients keep their share of the network.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::moves::Move;
+use super::survey::Survey;
+use crate::cli::client::{Alteration, Client, ClientError, Operation, Resource, ResourceKind};
+
+/// Kafka's settings: how fast, of each broker; and which replicas are meant, of each topic.
+const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
+const REPLICAS: [&str; 2] =
+    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+
+/// Whose settings are changed meanwhile.
+pub(super) struct Throttle {
+    resources: Vec<(Resource, [&'static str; 2])>,
+}
+
+impl Throttle {
+    /// Brokers that have no part in it have nothing to slow down. One that is down cannot be asked.
+    pub(super) fn over(survey: &Survey, topics: impl Iterator<Item = String>) -> Self {
+        let up = survey.brokers.iter().filter(|broker| !broker.node.is_fenced);
+        let brokers =
+            up.map(|it| (Resource { kind: ResourceKind::Broker, name: it.node.id.to_string() }, RATES));
+        let topics: BTreeSet<String> = topics.collect();
+        let topics = topics.into_iter().map(|name| (Resource { kind: ResourceKind::Topic, name }, REPLICAS));
+        Self { resources: brokers.chain(topics).collect() }
+    }
+
+    pub(super) fn set(&self, client: &mut Client, moves: &[Move], rate: u64) -> Result<(), ClientError> {
+        // By topic: who has a partition sends it, who gets it fetches it.
+        let mut listed: BTreeMap<&str, [Vec<String>; 2]> = BTreeMap::new();
+        for it in moves {
+            let [senders, fetchers] = listed.entry(&it.topic).or_default();
+            senders.extend(it.before.iter().map(|id| format!("{}:{id}", it.partition)));
+            fetchers.extend(it.arriving().map(|id| format!("{}:{id}", it.partition)));
+        }
+        for (resource, names) in &self.resources {
+            let values = match listed.get(resource.name.as_str()) {
+                Some(replicas) if resource.kind == ResourceKind::Topic => {
+                    replicas.each_ref().map(|it| it.join(","))
+                }
+                _ => [rate.to_string(), rate.to_string()],
+            };
+            let changes = names.iter().zip(values).map(|(name, value)| Alteration {
+                name: (*name).to_owned(),
+                operation: Operation::Set,
+                value: Some(value),
+            });
+            client.alter_configs(resource, &changes.collect::<Vec<_>>(), false)?;
+        }
+        Ok(())
+    }
+
+    /// Goes on after a failure: every limit that is left would slow down what nobody thinks of any more.
+    pub(super) fn lift(&self, client: &mut Client) -> Vec<ClientError> {
+        let lift = |(resource, names): &(Resource, [&str; 2])| {
+            let delete = |name: &&str| Alteration {
+                name: (*name).to_owned(),
+                operation: Operation::Delete,
+                value: None,
+            };
+            let changes: Vec<Alteration> = names.iter().map(delete).collect();
+            client.alter_configs(resource, &changes, false).err()
+        };
+        // A topic that was deleted meanwhile took its settings along.
+        let failed = self.resources.iter().filter_map(lift);
+        failed.filter(|error| !matches!(error, ClientError::NoSuchTopic(_))).collect()
+    }
+}

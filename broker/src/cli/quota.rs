@@ -1,0 +1,86 @@
+//! `millstream quota`: how much users, clients and addresses may have.
+
+use super::client::quotas::{CLIENTS, Entity, IPS, USERS};
+use super::failure::Failure;
+
+mod alter;
+mod list;
+
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(clap::Subcommand)]
+enum Command {
+    /// List quotas
+    List(list::Arguments),
+    /// Set one or more quotas
+    Set(alter::Set),
+    /// Remove one or more quotas
+    Remove(alter::Remove),
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    match &arguments.command {
+        Command::List(arguments) => list::run(arguments),
+        Command::Set(arguments) => alter::set(arguments),
+        Command::Remove(arguments) => alter::remove(arguments),
+    }
+}
+
+/// Whom quotas are for, in the words of Kafka's own tool.
+#[derive(clap::Args, Clone, Debug, Default)]
+struct Whose {
+    /// A user; with --client, only that client of the user
+    #[arg(long, value_name = "NAME", conflicts_with = "user_defaults")]
+    user: Option<String>,
+    /// Every user without a quota of its own
+    #[arg(long)]
+    user_defaults: bool,
+    /// Clients with this client.id
+    #[arg(long, value_name = "ID", conflicts_with = "client_defaults")]
+    client: Option<String>,
+    /// Every client.id without a quota of its own
+    #[arg(long)]
+    client_defaults: bool,
+    /// An address that connections come from
+    #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["ip_defaults", "user", "user_defaults", "client", "client_defaults"])]
+    ip: Option<String>,
+    /// Every address without a quota of its own
+    #[arg(long, conflicts_with_all = ["user", "user_defaults", "client", "client_defaults"])]
+    ip_defaults: bool,
+}
+
+impl Whose {
+    fn entity(&self) -> Entity {
+        let parts = [
+            (USERS, &self.user, self.user_defaults),
+            (CLIENTS, &self.client, self.client_defaults),
+            (IPS, &self.ip, self.ip_defaults),
+        ];
+        let named = parts.into_iter().filter(|(_, name, is_default)| name.is_some() || *is_default);
+        named.map(|(kind, name, _)| (kind.to_owned(), name.clone())).collect()
+    }
+
+    /// # Errors
+    /// If nobody is named.
+    fn required(&self) -> Result<Entity, Failure> {
+        let entity = self.entity();
+        if entity.is_empty() {
+            let next = "say --user, --client or --ip, or one of them with -defaults for all others";
+            return Err(Failure::usage("whose quota is it?".to_owned()).next(next));
+        }
+        Ok(entity)
+    }
+}
+
+/// For people.
+fn told(entity: &Entity) -> String {
+    let part = |(kind, name): &(String, Option<String>)| {
+        let kind = if kind == CLIENTS { "client" } else { kind.as_str() };
+        name.as_ref().map_or_else(|| format!("{kind} defaults"), |name| format!("{kind} {name}"))
+    };
+    entity.iter().map(part).collect::<Vec<_>>().join(", ")
+}

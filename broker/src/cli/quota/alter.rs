@@ -1,0 +1,95 @@
+//! `millstream quota set` and `remove`.
+
+use super::{Whose, told};
+use crate::cli::client::{Brokers, Client};
+use crate::cli::failure::Failure;
+use crate::cli::output::Output;
+
+#[derive(clap::Args)]
+#[command(
+    after_help = "Quotas of users and clients: producer_byte_rate, consumer_byte_rate (bytes a second),
+request_percentage (of one core's time), controller_mutation_rate (partitions created or deleted a second).
+Of addresses: connection_creation_rate (new connections a second). Each holds for one broker.
+
+Examples:
+  millstream quota set --user alice producer_byte_rate=1048576 consumer_byte_rate=2097152
+  millstream quota set --user alice --client etl request_percentage=50
+  millstream quota set --client-defaults producer_byte_rate=10485760
+  millstream quota set --ip 10.0.0.7 connection_creation_rate=5"
+)]
+pub(crate) struct Set {
+    #[command(flatten)]
+    whose: Whose,
+    /// A quota and its value
+    #[arg(required = true, value_name = "QUOTA=VALUE", value_parser = change)]
+    changes: Vec<(String, f64)>,
+    #[command(flatten)]
+    brokers: Brokers,
+    /// Only check whether it would work
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(clap::Args)]
+#[command(after_help = "Examples:
+  millstream quota remove --user alice producer_byte_rate
+  millstream quota remove --ip-defaults connection_creation_rate")]
+pub(crate) struct Remove {
+    #[command(flatten)]
+    whose: Whose,
+    /// One or more quotas
+    #[arg(required = true, value_name = "QUOTA")]
+    names: Vec<String>,
+    #[command(flatten)]
+    brokers: Brokers,
+    /// Only check whether it would work
+    #[arg(long)]
+    dry_run: bool,
+}
+
+pub(crate) fn set(arguments: &Set) -> Result<(), Failure> {
+    let changes = arguments.changes.iter().map(|(name, value)| (name.clone(), Some(*value)));
+    alter(&arguments.whose, &changes.collect::<Vec<_>>(), &arguments.brokers, arguments.dry_run)
+}
+
+pub(crate) fn remove(arguments: &Remove) -> Result<(), Failure> {
+    let changes = arguments.names.iter().map(|name| (name.clone(), None));
+    alter(&arguments.whose, &changes.collect::<Vec<_>>(), &arguments.brokers, arguments.dry_run)
+}
+
+fn alter(
+    whose: &Whose,
+    changes: &[(String, Option<f64>)],
+    brokers: &Brokers,
+    dry_run: bool,
+) -> Result<(), Failure> {
+    let entity = whose.required()?;
+    Client::connect(brokers)?.alter_quotas(&entity, changes, dry_run)?;
+    let mut output = Output::stdout();
+    let done = if dry_run { "could be changed" } else { "changed" };
+    for (name, value) in changes {
+        let what = value.map_or_else(|| format!("{name} removed"), |value| format!("{name}={value}"));
+        output.line(&format!("{} {done}: {what}", told(&entity)))?;
+    }
+    output.flush()
+}
+
+fn change(text: &str) -> Result<(String, f64), String> {
+    let expected = || "expected QUOTA=VALUE, such as producer_byte_rate=1048576".to_owned();
+    let (name, value) = text.split_once('=').ok_or_else(expected)?;
+    let value = value.trim().parse::<f64>().ok().filter(|value| value.is_finite()).ok_or_else(expected)?;
+    Ok((name.trim().to_owned(), value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_is_a_name_and_a_number() {
+        assert_eq!(change("request_percentage=12.5"), Ok(("request_percentage".to_owned(), 12.5)));
+        for bad in ["a", "a=", "a=x", "a=inf", "a=1MB"] {
+            assert!(change(bad).is_err(), "{bad}");
+        }
+    }
+}

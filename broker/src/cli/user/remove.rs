@@ -1,0 +1,47 @@
+//! `millstream user remove`.
+
+use super::Mechanism;
+use crate::cli::client::{Brokers, Client, ClientError};
+use crate::cli::failure::{Failure, all_told};
+use crate::cli::output::Output;
+
+#[derive(clap::Args)]
+#[command(after_help = "Who is connected stays until the connection ends.
+
+Examples:
+  millstream user remove alice
+  millstream user remove alice --mechanism SCRAM-SHA-256")]
+pub(crate) struct Arguments {
+    /// One or more names
+    #[arg(required = true, value_name = "USER")]
+    names: Vec<String>,
+    /// Only this way to log in; all, if not said
+    #[arg(long, value_enum, ignore_case = true)]
+    mechanism: Option<Mechanism>,
+    #[command(flatten)]
+    brokers: Brokers,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let mut client = Client::connect(&arguments.brokers)?;
+    let mut output = Output::stdout();
+    let mut failures = Vec::new();
+    for name in &arguments.names {
+        match remove(&mut client, name, arguments.mechanism) {
+            Ok(()) => output.line(&format!("{name} removed"))?,
+            Err(error) => failures.push(error),
+        }
+    }
+    output.flush()?;
+    all_told(failures)
+}
+
+fn remove(client: &mut Client, name: &str, mechanism: Option<Mechanism>) -> Result<(), ClientError> {
+    let codes = match mechanism {
+        Some(mechanism) => vec![mechanism.hash().code()],
+        None => {
+            client.retry(|client| client.user(name))?.credential_infos.iter().map(|it| it.mechanism).collect()
+        }
+    };
+    codes.into_iter().try_for_each(|code| client.retry(|client| client.remove_password(name, code)))
+}

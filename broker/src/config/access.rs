@@ -1,0 +1,104 @@
+//! Who decides who may do what, and what is written down of it.
+
+use cluster::access::{Authorizer, Principal};
+
+use super::values::{Problem, Values};
+
+pub(super) const AUTHORIZER: &str = "authorizer.class.name";
+const SUPER_USERS: &str = "super.users";
+/// Kafka's own, which the broker has built in.
+const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+
+/// What of the authorizer's decisions is written down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AuditLog {
+    Off,
+    Denied,
+    All,
+}
+
+impl AuditLog {
+    pub(super) fn of(values: &Values) -> Self {
+        match values.text("audit_log").as_deref() {
+            Some("off") => Self::Off,
+            Some("all") => Self::All,
+            _ => Self::Denied,
+        }
+    }
+
+    /// Kafka: to go without what was not asked for by name is nobody's attempt.
+    pub(crate) fn takes(self, is_allowed: bool, is_attempt: bool) -> bool {
+        match self {
+            Self::Off => false,
+            Self::Denied => !is_allowed && is_attempt,
+            Self::All => is_allowed || is_attempt,
+        }
+    }
+}
+
+/// `None`: nobody, and everybody may do everything. In the place of a plug-in Kafka's own decides, if that takes nothing from who comes
+/// without a login; else a start is refused that would forget the plug-in's rules.
+pub(super) fn authorizer(values: &Values, warnings: &mut Vec<String>) -> Result<Option<Authorizer>, Problem> {
+    let class = values.text(AUTHORIZER).unwrap_or_default();
+    if class.is_empty() {
+        return Ok(None);
+    }
+    let super_users = Authorizer::super_users(&values.text(SUPER_USERS).unwrap_or_default());
+    let super_users = super_users.map_err(|message| values.problem(SUPER_USERS, message))?;
+    if class != STANDARD_AUTHORIZER {
+        if !super_users.contains(&Principal::anonymous()) {
+            let message = format!(
+                "`{class}` is a plug-in, and those are not supported; `{STANDARD_AUTHORIZER}` is built in, and without any \
+                 everybody may do everything: `--set {AUTHORIZER}=`"
+            );
+            return Err(values.problem(AUTHORIZER, message));
+        }
+        warnings.push(format!(
+            "`{class}` is a plug-in, and those are not supported: Kafka's own authorizer decides in its place"
+        ));
+    }
+    let allow_everyone_if_no_acl_found = values.boolean("allow.everyone.if.no.acl.found");
+    Ok(Some(Authorizer { super_users, allow_everyone_if_no_acl_found }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::values::Origin;
+
+    fn read(settings: &[(&str, &str)]) -> Result<Option<Authorizer>, Problem> {
+        let mut values = Values::default();
+        for (name, text) in settings {
+            values.give(name, text, Origin::CommandLine((*name).to_owned())).unwrap();
+        }
+        authorizer(&values, &mut Vec::new())
+    }
+
+    #[test]
+    fn authorizer_is_kafkas_own_or_nobody() {
+        assert_eq!(read(&[]), Ok(None));
+        assert_eq!(read(&[(AUTHORIZER, ""), (SUPER_USERS, "User:a")]), Ok(None));
+        let standard = (AUTHORIZER, STANDARD_AUTHORIZER);
+        assert_eq!(read(&[standard]), Ok(Some(Authorizer::default())));
+        let found = read(&[
+            standard,
+            (SUPER_USERS, "User:a; User:CN=b,O=c;"),
+            ("allow.everyone.if.no.acl.found", "true"),
+        ]);
+        let found = found.unwrap().unwrap();
+        assert!(found.allow_everyone_if_no_acl_found && found.super_users.len() == 2);
+        assert!(found.super_users.contains(&Principal::user("CN=b,O=c")));
+        let refused = read(&[(AUTHORIZER, "com.example.Rules")]).unwrap_err();
+        assert!(refused.message.contains("plug-in"), "{refused}");
+        let replaced = read(&[(AUTHORIZER, "com.example.Rules"), (SUPER_USERS, "User:admin;User:ANONYMOUS")]);
+        assert_eq!(replaced.unwrap().unwrap().super_users.len(), 2);
+        assert!(read(&[standard, (SUPER_USERS, "alice")]).is_err());
+    }
+
+    #[test]
+    fn only_attempts_are_denied_aloud() {
+        assert!(AuditLog::Denied.takes(false, true) && !AuditLog::Denied.takes(false, false));
+        assert!(!AuditLog::Denied.takes(true, true) && AuditLog::All.takes(true, false));
+        assert!(!AuditLog::Off.takes(false, true) && !AuditLog::All.takes(false, false));
+    }
+}

@@ -1,0 +1,14 @@
+//! The properties file of a Kafka client, which the command line takes as Kafka's own tools do.
+
+use std::collections::BTreeMap;
+
+use super::ConfigError;
+use super::encoding::{Decoded, decode};
+use super::properties;
+
+/// What a file says, by name.
+pub(crate) fn read(path: &str, bytes: &[u8]) -> Result<BTreeMap<String, String>, ConfigError> {
+    let (Decoded::Unicode(text) | Decoded::Latin1(text)) = decode(bytes);
+    let entries = properties::read(path, &text).map_err(ConfigError)?;
+    Ok(entries.into_iter().map(|entry| (entry.name, entry.text)).collect())
+}

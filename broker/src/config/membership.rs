@@ -1,0 +1,120 @@
+//! `process.roles=broker`: a member of a cluster whose controllers are other nodes.
+
+use std::fmt;
+
+use cluster::metadata::SecurityProtocol;
+
+use super::listeners::{PROTOCOLS, protocols};
+use super::values::{Problem, Values};
+
+/// Where a node listens.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Address {
+    pub(crate) host: String,
+    pub(crate) port: u16,
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.host.contains(':') {
+            true => write!(f, "[{}]:{}", self.host, self.port),
+            false => write!(f, "{}:{}", self.host, self.port),
+        }
+    }
+}
+
+/// The cluster that this broker joins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Membership {
+    /// Where its controllers are found at first.
+    pub(crate) controllers: Vec<Address>,
+    /// By which brokers reach each other.
+    pub(crate) inter_broker_listener: String,
+    /// By which controllers are reached, and how.
+    pub(crate) controller_listener: (String, SecurityProtocol),
+    pub(crate) heartbeat_interval_ms: u64,
+    pub(crate) session_timeout_ms: u64,
+    pub(crate) registration_timeout_ms: u64,
+    /// controlled.shutdown.enable
+    pub(crate) hands_over: bool,
+}
+
+const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
+const VOTERS: &str = "controller.quorum.voters";
+
+/// None: this process is its own controller.
+pub(super) fn read(values: &Values, listeners: &[super::Listener]) -> Result<Option<Membership>, Problem> {
+    // Without listeners something is wrong that was told already.
+    if values.list("process.roles").unwrap_or_default() != ["broker"] || listeners.is_empty() {
+        return Ok(None);
+    }
+    let mut controllers = Vec::new();
+    for (setting, text) in named(values) {
+        let address = address(&text).ok_or_else(|| {
+            values.problem(setting, format!("`{text}` is not the address of a controller: host:port"))
+        })?;
+        controllers.push(address);
+    }
+    if controllers.is_empty() {
+        let message = "a process that is a broker alone needs the addresses of its controllers: set \
+                       `controller.quorum.bootstrap.servers` to host:port";
+        return Err(values.problem("process.roles", message));
+    }
+    Ok(Some(Membership {
+        controllers,
+        inter_broker_listener: inter_broker_listener(values, listeners)?,
+        controller_listener: controller_listener(values)?,
+        heartbeat_interval_ms: values.int("broker.heartbeat.interval.ms").max(1).unsigned_abs().into(),
+        session_timeout_ms: values.int("broker.session.timeout.ms").max(1).unsigned_abs().into(),
+        registration_timeout_ms: values
+            .int("initial.broker.registration.timeout.ms")
+            .max(0)
+            .unsigned_abs()
+            .into(),
+        hands_over: values.boolean("controlled.shutdown.enable"),
+    }))
+}
+
+/// The controllers as they are written, each with the setting that names it.
+fn named(values: &Values) -> Vec<(&'static str, String)> {
+    let servers = values.list(BOOTSTRAP).unwrap_or_default();
+    if !servers.is_empty() {
+        return servers.into_iter().map(|text| (BOOTSTRAP, text)).collect();
+    }
+    let voters = values.list(VOTERS).unwrap_or_default();
+    let address = |voter: String| voter.split_once('@').map_or(voter.clone(), |(_, it)| it.to_owned());
+    voters.into_iter().map(|voter| (VOTERS, address(voter))).collect()
+}
+
+fn address(text: &str) -> Option<Address> {
+    let (host, port) = text.rsplit_once(':')?;
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    let port = port.parse().ok().filter(|port| *port > 0)?;
+    (!host.is_empty()).then(|| Address { host: host.to_owned(), port })
+}
+
+/// Kafka: the first one named, with its own name for a protocol where the map does not say.
+fn controller_listener(values: &Values) -> Result<(String, SecurityProtocol), Problem> {
+    const NAMES: &str = "controller.listener.names";
+    let name = values.list(NAMES).unwrap_or_default().into_iter().next().unwrap_or_default().to_uppercase();
+    let map = protocols(values).map_err(|message| values.problem(PROTOCOLS, message))?;
+    let protocol = map.get(&name).copied().unwrap_or(SecurityProtocol::Plaintext);
+    Ok((name, protocol))
+}
+
+/// Kafka: by name, or the first one with the protocol that is said.
+fn inter_broker_listener(values: &Values, listeners: &[super::Listener]) -> Result<String, Problem> {
+    const NAME: &str = "inter.broker.listener.name";
+    let name = values.text(NAME).map(|name| name.to_uppercase());
+    let found = match &name {
+        Some(name) => listeners.iter().find(|listener| listener.name == *name),
+        None => listeners.iter().find(|listener| {
+            listener.name == values.text("security.inter.broker.protocol").unwrap_or_default().to_uppercase()
+        }),
+    };
+    let missing = || {
+        let name = name.clone().unwrap_or_else(|| "PLAINTEXT".to_owned());
+        values.problem(NAME, format!("brokers reach each other by the listener {name}, which is not there"))
+    };
+    found.map(|listener| listener.name.clone()).ok_or_else(missing)
+}

@@ -1,0 +1,329 @@
+//! `sasl.` settings of listeners: how clients show who they are, and for how long that holds.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::access::KerberosNames;
+
+use super::jaas::JaasEntry;
+use super::listeners::Listener;
+use super::values::{Problem, Values};
+use crate::transport::settings::Secret;
+
+/// Names with their passwords.
+pub(crate) type Users = BTreeMap<String, Secret>;
+
+/// A way to log in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum Mechanism {
+    Plain,
+    ScramSha256,
+    ScramSha512,
+    OauthBearer,
+    Gssapi,
+}
+
+const MECHANISMS: &[(Mechanism, &str, &str)] = &[
+    (Mechanism::Plain, "PLAIN", "PlainLoginModule"),
+    (Mechanism::ScramSha256, "SCRAM-SHA-256", "ScramLoginModule"),
+    (Mechanism::ScramSha512, "SCRAM-SHA-512", "ScramLoginModule"),
+    (Mechanism::OauthBearer, "OAUTHBEARER", "OAuthBearerLoginModule"),
+    (Mechanism::Gssapi, "GSSAPI", "Krb5LoginModule"),
+];
+
+impl Mechanism {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        MECHANISMS.iter().find(|(_, known, _)| *known == name).map(|(mechanism, ..)| *mechanism)
+    }
+
+    fn row(self) -> &'static (Self, &'static str, &'static str) {
+        MECHANISMS.iter().find(|(mechanism, ..)| *mechanism == self).expect("each has a row")
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        self.row().1
+    }
+
+    /// The class that Java logs in with.
+    fn module(self) -> &'static str {
+        self.row().2
+    }
+}
+
+/// What one listener asks of its clients.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Sasl {
+    /// As clients are told.
+    pub(crate) mechanisms: Vec<Mechanism>,
+    /// Of PLAIN.
+    pub(crate) users: Users,
+    pub(crate) oauthbearer: Option<OauthBearer>,
+    pub(crate) gssapi: Option<Arc<Gssapi>>,
+    /// How long a login holds; those without a limit are not here.
+    max_reauth_ms: BTreeMap<Mechanism, i64>,
+}
+
+impl Sasl {
+    pub(crate) fn max_reauth_ms(&self, mechanism: Mechanism) -> Option<i64> {
+        self.max_reauth_ms.get(&mechanism).copied()
+    }
+
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.mechanisms.iter().map(|mechanism| mechanism.name().to_owned()).collect()
+    }
+}
+
+/// What a client logs in with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ClientLogin {
+    pub(crate) mechanism: Mechanism,
+    pub(crate) user: String,
+    pub(crate) password: Secret,
+    /// They are those of a delegation token.
+    pub(crate) by_token: bool,
+}
+
+impl ClientLogin {
+    /// Of this node at others that it reaches by a listener. `setting`: which one names the mechanism.
+    pub(crate) fn of_node(values: &Values, listener: &str, setting: &str) -> Result<Self, String> {
+        let own = values.narrowed_to(listener);
+        let mechanism = own.text(setting).unwrap_or_default();
+        Self::of(&mechanism, own.narrowed_to(&mechanism).text(JAAS).as_deref())
+    }
+
+    /// With a token of an identity provider.
+    pub(crate) fn bearer(token: String) -> Self {
+        let password = Secret(Some(token));
+        Self { mechanism: Mechanism::OauthBearer, user: String::new(), password, by_token: false }
+    }
+
+    /// From the values of `sasl.mechanism` and `sasl.jaas.config`.
+    pub(crate) fn of(mechanism: &str, jaas: Option<&str>) -> Result<Self, String> {
+        let known = Mechanism::from_name(mechanism);
+        let supported = known.filter(|it| !matches!(it, Mechanism::Gssapi | Mechanism::OauthBearer));
+        let unsupported = || {
+            format!("`{mechanism}` is no SASL mechanism that this side logs in by: there are PLAIN and SCRAM")
+        };
+        let mechanism = supported.ok_or_else(unsupported)?;
+        let jaas = jaas.ok_or_else(|| format!("`{JAAS}` does not say who logs in"))?;
+        let entry = JaasEntry::parse(jaas).map_err(|message| format!("`{JAAS}`: {message}"))?;
+        if entry.module != mechanism.module() {
+            return Err(format!("`{JAAS}` is for {}, not {}", entry.module, mechanism.module()));
+        }
+        let (Some(user), Some(password)) = (entry.option("username"), entry.option("password")) else {
+            return Err(format!("`{JAAS}` has no username, or no password"));
+        };
+        Ok(Self {
+            mechanism,
+            user: user.to_owned(),
+            password: Secret(Some(password.to_owned())),
+            by_token: entry.option("tokenauth").is_some_and(|it| it.eq_ignore_ascii_case("true")),
+        })
+    }
+}
+
+/// Of tokens that the cluster itself gives out.
+#[derive(Clone, Debug)]
+pub(crate) struct DelegationTokens {
+    pub(crate) secret: Secret,
+    /// How long one can live if it is renewed, and how long if it is not.
+    pub(crate) max_lifetime_ms: i64,
+    pub(crate) lifetime_ms: i64,
+    /// How often it is looked whether some have ended.
+    pub(crate) check_interval: Duration,
+}
+
+/// None: there are none.
+pub(super) fn delegation_tokens(values: &Values) -> Option<DelegationTokens> {
+    let secret = values.text("delegation.token.secret.key").filter(|secret| !secret.is_empty())?;
+    let check_ms = values.long("delegation.token.expiry.check.interval.ms").unsigned_abs();
+    Some(DelegationTokens {
+        secret: Secret(Some(secret)),
+        max_lifetime_ms: values.long("delegation.token.max.lifetime.ms"),
+        lifetime_ms: values.long("delegation.token.expiry.time.ms"),
+        check_interval: Duration::from_millis(check_ms),
+    })
+}
+
+/// How this server shows itself to Kerberos, and what it calls who comes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Gssapi {
+    pub(crate) keytab: String,
+    /// Any that the file has a key of, if none.
+    pub(crate) principal: Option<String>,
+    pub(crate) names: KerberosNames,
+}
+
+/// How tokens of an identity provider are judged.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct OauthBearer {
+    pub(crate) jwks_url: String,
+    pub(crate) refresh_ms: u64,
+    pub(crate) retry_ms: u64,
+    pub(crate) retry_max_ms: u64,
+    pub(crate) issuer: String,
+    /// None: for anybody.
+    pub(crate) audience: Vec<String>,
+    /// Which claim names the user.
+    pub(crate) user_claim: String,
+    pub(crate) clock_skew_ms: i64,
+}
+
+const SERVICE: &str = "sasl.kerberos.service.name";
+const LOCAL_RULES: &str = "sasl.kerberos.principal.to.local.rules";
+const HANDLER: &str = "sasl.server.callback.handler.class";
+/// Kafka's own, which has to be asked for there.
+const VALIDATOR: &str = ".OAuthBearerValidatorCallbackHandler";
+const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
+const ANY_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
+const ENABLED: &str = "sasl.enabled.mechanisms";
+const JAAS: &str = "sasl.jaas.config";
+const REAUTH: &str = "connections.max.reauth.ms";
+
+/// How long who could not log in waits to hear it.
+pub(super) fn failed_delay(values: &Values) -> Duration {
+    Duration::from_millis(values.size("connection.failed.authentication.delay.ms") as u64)
+}
+
+/// Of every listener that asks who comes, by its name. One by which nobody could come is left out and told, if there are others
+/// that do not ask: what such a file is for goes on working.
+pub(super) fn read(
+    values: &Values,
+    listeners: &mut Vec<Listener>,
+    warnings: &mut Vec<String>,
+) -> Result<BTreeMap<String, Sasl>, Vec<Problem>> {
+    let (mut all, mut problems) = (BTreeMap::new(), Vec::new());
+    let others_are_left = listeners.iter().any(|it| !it.protocol.wants_login());
+    listeners.retain(|Listener { name, protocol, .. }| {
+        if !protocol.wants_login() {
+            return true;
+        }
+        let own = values.narrowed_to(name);
+        match of(&own) {
+            Ok(sasl) => _ = all.insert(name.clone(), sasl),
+            Err((_, message)) if others_are_left => {
+                warnings.push(format!("listener {name} is not opened: {message}"));
+                return false;
+            }
+            Err((setting, message)) => {
+                let blamed = if own.given(setting).is_some() { setting } else { "listeners" };
+                problems.push(own.problem(blamed, format!("listener {name}: {message}")));
+            }
+        }
+        true
+    });
+    if problems.is_empty() { Ok(all) } else { Err(problems) }
+}
+
+fn of(own: &Values) -> Result<Sasl, (&'static str, String)> {
+    let mut sasl = Sasl::default();
+    for name in own.list(ENABLED).unwrap_or_default() {
+        let unknown = || (ENABLED, format!("`{name}` is not supported; set `{ENABLED}` to others"));
+        let mechanism = Mechanism::from_name(&name).ok_or_else(unknown)?;
+        let values = own.narrowed_to(&name);
+        if mechanism == Mechanism::Plain {
+            sasl.users = users(&values)?;
+        }
+        if mechanism == Mechanism::OauthBearer {
+            sasl.oauthbearer = Some(OauthBearer::of(&values)?);
+        }
+        if mechanism == Mechanism::Gssapi {
+            sasl.gssapi = Some(Arc::new(Gssapi::of(&values)?));
+        }
+        let max_reauth_ms = values.long(REAUTH);
+        if max_reauth_ms > 0 {
+            sasl.max_reauth_ms.insert(mechanism, max_reauth_ms);
+        }
+        sasl.mechanisms.push(mechanism);
+    }
+    if sasl.mechanisms.is_empty() {
+        return Err((ENABLED, format!("nobody can log in: `{ENABLED}` is empty")));
+    }
+    Ok(sasl)
+}
+
+impl Gssapi {
+    fn of(values: &Values) -> Result<Self, (&'static str, String)> {
+        let missing = || {
+            let why = "as in com.sun.security.auth.module.Krb5LoginModule required keyTab=\"FILE\" principal=\"kafka/HOST@REALM\";";
+            (JAAS, format!("GSSAPI needs `{JAAS}` with keyTab and principal, {why}"))
+        };
+        let entry = jaas(values, Mechanism::Gssapi)?.ok_or_else(missing)?;
+        let keytab = entry.option("keyTab").ok_or_else(missing)?;
+        let principal = entry.option("principal").ok_or_else(missing)?;
+        let (name, realm) = principal.rsplit_once('@').ok_or_else(missing)?;
+        // Kafka: clients ask for a service of this name, and it would have no key.
+        let service = values.text(SERVICE).or_else(|| entry.option("serviceName").map(str::to_owned));
+        if let Some(service) = service.filter(|it| name.split('/').next() != Some(it.as_str())) {
+            return Err((SERVICE, format!("`{SERVICE}` is {service}, but the key is that of {principal}")));
+        }
+        let rules = values.list(LOCAL_RULES).unwrap_or_default();
+        Ok(Self {
+            keytab: keytab.strip_prefix("file:").unwrap_or(keytab).to_owned(),
+            principal: Some(principal.to_owned()),
+            names: KerberosNames::parse(&rules, realm).map_err(|why| (LOCAL_RULES, why))?,
+        })
+    }
+}
+
+impl OauthBearer {
+    fn of(values: &Values) -> Result<Self, (&'static str, String)> {
+        let handler = values.text(HANDLER).filter(|name| !name.is_empty() && !name.ends_with(VALIDATOR));
+        if let Some(handler) = handler {
+            return Err((HANDLER, format!("`{HANDLER}`: there is no {handler}; leave it out")));
+        }
+        let needed = |name: &'static str, why: &str| {
+            let missing = || (name, format!("OAUTHBEARER needs `{name}`: {why}"));
+            values.text(name).filter(|text| !text.is_empty()).ok_or_else(missing)
+        };
+        let jwks_url = needed("sasl.oauthbearer.jwks.endpoint.url", "the keys that sign tokens")?;
+        if !["file:", "http://", "https://"].iter().any(|scheme| jwks_url.starts_with(scheme)) {
+            const JWKS: &str = "sasl.oauthbearer.jwks.endpoint.url";
+            return Err((JWKS, format!("`{JWKS}` is neither file:, http: nor https:")));
+        }
+        let issuer = needed("sasl.oauthbearer.expected.issuer", "whose tokens count")?;
+        let audience = values.list(AUDIENCE).unwrap_or_default();
+        if audience.is_empty() && !values.boolean(ANY_AUDIENCE) {
+            let why = "for whom tokens are made; or nobody else can use the same identity provider";
+            return Err((
+                AUDIENCE,
+                format!("OAUTHBEARER needs `{AUDIENCE}`: {why}, and `{ANY_AUDIENCE}` is set"),
+            ));
+        }
+        let ms = |name: &str| u64::try_from(values.long(name)).unwrap_or(0);
+        Ok(Self {
+            jwks_url,
+            refresh_ms: ms("sasl.oauthbearer.jwks.endpoint.refresh.ms"),
+            retry_ms: ms("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"),
+            retry_max_ms: ms("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"),
+            issuer,
+            audience,
+            user_claim: values.text("sasl.oauthbearer.sub.claim.name").unwrap_or_default(),
+            clock_skew_ms: values.long("sasl.oauthbearer.clock.skew.seconds").max(0) * 1000,
+        })
+    }
+}
+
+/// What a mechanism's login module was told, if anything.
+fn jaas(values: &Values, mechanism: Mechanism) -> Result<Option<JaasEntry>, (&'static str, String)> {
+    let Some(text) = values.text(JAAS) else { return Ok(None) };
+    let entry = JaasEntry::parse(&text).map_err(|message| (JAAS, format!("`{JAAS}`: {message}")))?;
+    let (found, wanted) = (&entry.module, mechanism.module());
+    if found != wanted {
+        return Err((JAAS, format!("`{JAAS}` of {} is for {found}, not {wanted}", mechanism.name())));
+    }
+    Ok(Some(entry))
+}
+
+fn users(values: &Values) -> Result<Users, (&'static str, String)> {
+    let entry = jaas(values, Mechanism::Plain)?.unwrap_or_default();
+    let users: Users = entry.options_of("user_").map(|(name, it)| (name.to_owned(), it.clone())).collect();
+    if users.is_empty() {
+        return Err((
+            JAAS,
+            format!("PLAIN has no users: `{JAAS}` has to name them, as in user_alice=\"PASSWORD\""),
+        ));
+    }
+    Ok(users)
+}

@@ -1,0 +1,94 @@
+//! FetchSnapshot: what a node gets that is so far behind that the controllers no longer have the log from there on.
+
+use std::rc::Rc;
+
+use cluster::metadata::Image;
+use protocol::ids::Uuid;
+use protocol::messages::fetch_snapshot_request::{PartitionSnapshot, SnapshotId as AskedId, TopicSnapshot};
+use protocol::messages::{FetchSnapshotRequest, FetchSnapshotResponse};
+use storage::Error;
+use storage::disk::{Class, File, Mode, Sync};
+use storage::format::METADATA_LOG;
+
+use super::{ANSWER_BYTES, ObserveError, Observer, PATIENCE};
+use crate::controller::METADATA_NAME;
+use crate::controller::history::History;
+use crate::controller::snapshot::SnapshotId;
+use crate::peer::Peer;
+
+impl Observer {
+    /// Fetches a snapshot whole, and puts it in the place of the log.
+    pub(super) async fn take_snapshot(&self, peer: &mut Peer, id: SnapshotId) -> Result<(), ObserveError> {
+        tracing::info!(end_offset = id.offset, epoch = id.epoch, "a snapshot of the metadata is fetched");
+        let (path, unfinished) = (id.path(), id.unfinished_path());
+        let failed = |error| Error::io(&path, error);
+        self.disk.create_dir(METADATA_LOG).await.map_err(failed)?;
+        // Whatever an attempt before this one has left.
+        let _ = self.disk.remove(&unfinished).await;
+        let file = self.disk.open(&unfinished, Mode::BufferedCreate).await.map_err(failed)?;
+        self.fetch_file(peer, id, &file).await?;
+        file.sync().await.map_err(failed)?;
+        self.disk.rename(&unfinished, &path).await.map_err(failed)?;
+        self.disk.sync_dir(METADATA_LOG).await.map_err(failed)?;
+        let mut image = Image::new(&*self.cluster_id);
+        let mut history = History::new(|record, at| Ok(image.apply(&record, at)?));
+        history.snapshot(&*self.disk, id).await?;
+        drop(history);
+        // Order: the snapshot is there before the log that it replaces goes.
+        self.log.restart_at(id.offset).await?;
+        self.upkeep.note_snapshot(id);
+        let mut state = self.state.borrow_mut();
+        state.pending.clear();
+        (state.taken, state.high_watermark) = (id.offset, id.offset.max(state.high_watermark));
+        state.snapshot = Some(Box::new(image));
+        drop(state);
+        self.tell();
+        Ok(())
+    }
+
+    async fn fetch_file(
+        &self,
+        peer: &mut Peer,
+        id: SnapshotId,
+        file: &Rc<dyn File>,
+    ) -> Result<(), ObserveError> {
+        let mut position = 0;
+        loop {
+            let answer: FetchSnapshotResponse = peer.ask(&self.part(id, position), PATIENCE).await?;
+            let topic = answer.topics.into_iter().next();
+            let part = topic.and_then(|topic| topic.partitions.into_iter().next());
+            let part = part.filter(|part| answer.error_code == 0 && part.error_code == 0);
+            let Some(part) = part else {
+                // Kafka: whatever is wrong with it is said in one way. The next fetch names another one.
+                return Err(ObserveError::Snapshot("it is not there any more".to_owned()));
+            };
+            if part.position != position || part.unaligned_records.is_empty() {
+                return Err(ObserveError::Snapshot(format!("nothing comes from byte {position} on")));
+            }
+            let bytes = part.unaligned_records.len() as i64;
+            let written =
+                file.write_at(position as u64, part.unaligned_records, Sync::Later, Class::Background).await;
+            written.map_err(|error| Error::io(&id.path(), error))?;
+            position += bytes;
+            if position >= part.size {
+                return Ok(());
+            }
+        }
+    }
+
+    fn part(&self, id: SnapshotId, position: i64) -> FetchSnapshotRequest {
+        let partition = PartitionSnapshot {
+            partition: 0,
+            current_leader_epoch: self.active.epoch(),
+            snapshot_id: AskedId { end_offset: id.offset, epoch: id.epoch },
+            position,
+            replica_directory_id: Uuid::ZERO,
+        };
+        FetchSnapshotRequest {
+            cluster_id: Some(self.cluster_id.clone()),
+            replica_id: self.node_id,
+            max_bytes: ANSWER_BYTES,
+            topics: vec![TopicSnapshot { name: METADATA_NAME.to_owned(), partitions: vec![partition] }],
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! Who had to wait because of a quota, and for how long.
+
+use std::collections::BTreeMap;
+
+use cluster::quota::{Holder, QuotaType};
+
+/// So many holders of a core are shown by name; the others together.
+const SHOWN_MAX: usize = 1000;
+
+/// One core's clients since its start.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct QuotaMetrics {
+    /// Under no name: those who are too many.
+    pub(crate) throttled: BTreeMap<(QuotaType, Holder), Throttled>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Throttled {
+    pub(crate) times: u64,
+    pub(crate) time_ms: u64,
+}
+
+impl QuotaMetrics {
+    pub(crate) fn add(&mut self, of: QuotaType, holder: Option<&Holder>, throttled: Throttled) {
+        let mut key = (of, holder.cloned().unwrap_or_default());
+        if self.throttled.len() >= SHOWN_MAX && !self.throttled.contains_key(&key) {
+            key.1 = Holder::default();
+        }
+        let all = self.throttled.entry(key).or_default();
+        all.times += throttled.times;
+        all.time_ms += throttled.time_ms;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn holders_beyond_those_shown_are_counted_together() {
+        let mut metrics = QuotaMetrics::default();
+        for round in 0..2 {
+            for at in 0..SHOWN_MAX + 5 {
+                let holder = Holder { user: at.to_string().into(), ..Holder::default() };
+                metrics.add(QuotaType::Fetch, Some(&holder), Throttled { times: 1, time_ms: round + 1 });
+            }
+        }
+        assert_eq!(metrics.throttled.len(), SHOWN_MAX + 1);
+        let others = metrics.throttled[&(QuotaType::Fetch, Holder::default())];
+        assert_eq!(others, Throttled { times: 10, time_ms: 15 });
+    }
+}

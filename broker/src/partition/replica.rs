@@ -1,0 +1,363 @@
+//! What a partition is to a cluster that has more than one copy of it: led here, or followed. Up to its high watermark all copies that
+//! count have it; a partition that only this broker has needs none of this, and its high watermark is what is on stable storage.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use cluster::metadata::{Image, Partition as Registered};
+use cluster::replication::{Fetched, Leadership, Limits, Proposal};
+use protocol::error_code::ErrorCode;
+use reactor::host;
+use storage::Error;
+use storage::disk::LocalFuture;
+use storage::log::Log;
+
+use super::{Partition, error_code};
+use crate::promise::{Promise, promise};
+
+/// Of a partition that has, or may get, other copies.
+pub(crate) struct Replica {
+    role: RefCell<Role>,
+    high_watermark: Cell<i64>,
+    /// Those who wait for it, by the offset that it has to reach.
+    waiting: RefCell<BTreeMap<(i64, u64), Waiting>>,
+    next: Cell<u64>,
+    /// Who may join the replicas in sync.
+    image: Rc<RefCell<Image>>,
+    lag_max_ms: i64,
+}
+
+type Waiting = Promise<Result<(), ErrorCode>>;
+
+enum Role {
+    /// With what is known of the others, once the log is open.
+    Leader(Option<Box<Leadership>>),
+    Follower {
+        /// The high watermark, as the leader last said.
+        leaders: i64,
+    },
+}
+
+impl Replica {
+    fn fail_waiting(&self, error: ErrorCode) {
+        for (_, promise) in self.waiting.take() {
+            promise.fulfil(Err(error));
+        }
+    }
+
+    fn tell_waiting(&self) {
+        let high_watermark = self.high_watermark.get();
+        loop {
+            let next = {
+                let mut waiting = self.waiting.borrow_mut();
+                match waiting.first_key_value() {
+                    Some(((offset, _), _)) if *offset <= high_watermark => waiting.pop_first(),
+                    _ => None,
+                }
+            };
+            let Some((_, promise)) = next else { return };
+            promise.fulfil(Ok(()));
+        }
+    }
+
+    fn wait(&self, offset: i64) -> LocalFuture<'static, Result<(), ErrorCode>> {
+        let (promise, promised) = promise();
+        let number = self.next.get();
+        self.next.set(number + 1);
+        self.waiting.borrow_mut().insert((offset, number), promise);
+        Box::pin(promised)
+    }
+
+    /// Whether a broker is there and is still the one that fetched.
+    fn may_join(&self) -> impl Fn(i32, i64) -> bool {
+        let image = self.image.borrow();
+        move |id, epoch| {
+            let broker = image.brokers.get(&id).filter(|broker| broker.is_active());
+            broker.is_some_and(|broker| epoch == -1 || broker.epoch == epoch)
+        }
+    }
+}
+
+impl Partition {
+    /// What a partition is that was just made.
+    pub(crate) fn take_role(
+        &self,
+        registered: &Registered,
+        node_id: i32,
+        image: &Rc<RefCell<Image>>,
+        lag_max_ms: i64,
+    ) {
+        self.is_led.set(registered.leader == node_id);
+        if !self.is_led.get() || registered.replicas.len() > 1 {
+            self.replicate(registered, image, lag_max_ms);
+        }
+    }
+
+    /// The metadata says something new of who has the partition, and who leads.
+    pub(crate) fn follow(
+        self: &Rc<Self>,
+        registered: &Registered,
+        node_id: i32,
+        image: &Rc<RefCell<Image>>,
+        lag_max_ms: i64,
+    ) {
+        let is_new_epoch = self.leader_epoch.replace(registered.leader_epoch) != registered.leader_epoch;
+        let is_led = registered.leader == node_id;
+        let was_led = self.is_led.replace(is_led);
+        if is_led
+            && is_new_epoch
+            && let Some(log) = self.log()
+        {
+            // Kafka: a leader's epoch begins with its leadership, not with its first batch.
+            log.assign_epoch(registered.leader_epoch);
+        }
+        let replica = self.replica.borrow().clone();
+        let Some(replica) = replica else {
+            if !is_led || registered.replicas.len() > 1 {
+                self.replicate(registered, image, lag_max_ms);
+            }
+            return;
+        };
+        if !is_led {
+            // What the leader has said still holds, and it says so only once.
+            if was_led {
+                *replica.role.borrow_mut() = Role::Follower { leaders: -1 };
+            }
+        } else if is_new_epoch || !was_led {
+            let log = self.log();
+            let leadership = log.map(|log| self.leadership(&log, registered, node_id));
+            *replica.role.borrow_mut() = Role::Leader(leadership);
+        } else if let Role::Leader(Some(leadership)) = &mut *replica.role.borrow_mut() {
+            leadership.follow(registered, host().wall_ms());
+        }
+        if was_led && (!is_led || is_new_epoch) {
+            replica.fail_waiting(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        self.advance();
+    }
+
+    /// It has other copies from now on.
+    fn replicate(&self, registered: &Registered, image: &Rc<RefCell<Image>>, lag_max_ms: i64) {
+        let log = self.log();
+        let role = match (self.is_led.get(), &log) {
+            (false, _) => Role::Follower { leaders: -1 },
+            (true, None) => Role::Leader(None),
+            (true, Some(log)) => Role::Leader(Some(self.leadership(log, registered, registered.leader))),
+        };
+        // What was alone until now had everything that counts.
+        let high_watermark = log.map_or(0, |log| log.durable_offset());
+        *self.replica.borrow_mut() = Some(Rc::new(Replica {
+            role: RefCell::new(role),
+            high_watermark: Cell::new(high_watermark),
+            waiting: RefCell::default(),
+            next: Cell::default(),
+            image: image.clone(),
+            lag_max_ms,
+        }));
+    }
+
+    fn leadership(&self, log: &Log, registered: &Registered, node_id: i32) -> Box<Leadership> {
+        Box::new(Leadership::begin(registered, node_id, log.end_offset(), host().wall_ms()))
+    }
+
+    /// The log is open: whoever leads begins to do so.
+    pub(super) fn begin_replica(&self, log: &Rc<Log>) {
+        let Some(replica) = self.replica.borrow().clone() else { return };
+        let noted = self.home().high_watermarks.borrow().get(&self.dir.folder()).copied().unwrap_or(0);
+        let known = replica.high_watermark.get().max(noted);
+        replica.high_watermark.set(known.clamp(log.start_offset(), log.durable_offset()));
+        let has_begun = !matches!(&*replica.role.borrow(), Role::Leader(None));
+        if !has_begun {
+            self.begin_to_lead(log);
+        }
+    }
+
+    /// From the log's end on, and with nothing known of the others.
+    pub(super) fn begin_to_lead(&self, log: &Log) {
+        log.assign_epoch(self.leader_epoch.get());
+        let Some(replica) = self.replica.borrow().clone() else { return };
+        let image = replica.image.borrow();
+        let registered = image.topics.by_id(self.dir.topic_id).and_then(|topic| topic.partition(self.index));
+        let leadership = registered.map(|registered| self.leadership(log, registered, registered.leader));
+        if let Role::Leader(leading) = &mut *replica.role.borrow_mut() {
+            *leading = leadership;
+        }
+    }
+
+    /// Up to where everybody has it who counts: what consumers may see.
+    pub(crate) fn high_watermark(&self, log: &Log) -> i64 {
+        match &*self.replica.borrow() {
+            None => log.durable_offset(),
+            Some(replica) => replica.high_watermark.get().min(log.durable_offset()),
+        }
+    }
+
+    /// Nobody else has it, and nobody is waited for.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.replica.borrow().is_none()
+    }
+
+    /// Led by this broker, or refused as Kafka does.
+    pub(crate) fn check_led(&self) -> Result<(), ErrorCode> {
+        if self.is_led.get() && !self.is_cut.get() { Ok(()) } else { Err(ErrorCode::NOT_LEADER_OR_FOLLOWER) }
+    }
+
+    /// Whether enough replicas are in sync for what all of them are to have.
+    pub(crate) fn has_enough_in_sync(&self) -> bool {
+        let Some(replica) = self.replica.borrow().clone() else { return true };
+        let role = replica.role.borrow();
+        match &*role {
+            Role::Leader(Some(leadership)) => leadership.has_enough(self.limits_of(&replica)),
+            Role::Leader(None) => true,
+            Role::Follower { .. } => false,
+        }
+    }
+
+    fn limits_of(&self, replica: &Replica) -> Limits {
+        let isr_min = self.settings.borrow().config.min_insync_replicas;
+        Limits { isr_min: usize::try_from(isr_min).unwrap_or(1), lag_max_ms: replica.lag_max_ms }
+    }
+
+    /// Resolves when all who count have everything below an offset that is durable here, or will be.
+    pub(crate) fn replicated(
+        self: &Rc<Self>,
+        log: &Rc<Log>,
+        next_offset: i64,
+    ) -> LocalFuture<'static, Result<(), ErrorCode>> {
+        let replica = self.replica.borrow().clone();
+        match replica {
+            Some(replica) if self.high_watermark(log) < next_offset => replica.wait(next_offset),
+            Some(_) => Box::pin(std::future::ready(Ok(()))),
+            None => {
+                let durable = log.durable(next_offset);
+                Box::pin(async move { durable.await.map_err(|error| error_code(&error)) })
+            }
+        }
+    }
+
+    /// As [`Log::durable`], on all copies that count. Ask in the turn of the append.
+    pub(crate) fn kept(
+        self: &Rc<Self>,
+        log: &Rc<Log>,
+        next_offset: i64,
+    ) -> LocalFuture<'static, Result<(), Error>> {
+        let durable = log.durable(next_offset);
+        if self.is_alone() {
+            return Box::pin(durable);
+        }
+        let replicated = self.replicated(log, next_offset);
+        Box::pin(async move {
+            durable.await?;
+            replicated.await.map_err(|error| Error::Fenced(error.name().to_owned()))
+        })
+    }
+
+    /// Followers, or this log, have come further.
+    pub(crate) fn advance(&self) {
+        let Some(replica) = self.replica.borrow().clone() else { return };
+        let Some(log) = self.log() else { return };
+        let before = replica.high_watermark.get();
+        let end = log.durable_offset();
+        let now = match &*replica.role.borrow() {
+            Role::Leader(Some(leadership)) => {
+                let (limits, now_ms) = (self.limits_of(&replica), host().wall_ms());
+                leadership.high_watermark(before, end, limits, now_ms, replica.may_join())
+            }
+            Role::Leader(None) => before,
+            Role::Follower { leaders } => (*leaders).min(end).max(before),
+        };
+        replica.high_watermark.set(now);
+        if replica.high_watermark.get() > before {
+            log.replicated_up_to(replica.high_watermark.get());
+            replica.tell_waiting();
+        }
+    }
+
+    /// The leader says up to where all have it.
+    pub(crate) fn hear_high_watermark(&self, high_watermark: i64) {
+        if let Some(replica) = &*self.replica.borrow()
+            && let Role::Follower { leaders } = &mut *replica.role.borrow_mut()
+        {
+            *leaders = high_watermark;
+        }
+        self.advance();
+    }
+
+    /// The log was cut, or begins elsewhere.
+    pub(crate) fn lower_high_watermark(&self, log: &Log) {
+        if let Some(replica) = &*self.replica.borrow() {
+            let now = replica.high_watermark.get().min(log.end_offset()).max(log.start_offset());
+            replica.high_watermark.set(now);
+            if let Role::Follower { leaders } = &mut *replica.role.borrow_mut() {
+                *leaders = (*leaders).min(log.end_offset());
+            }
+        }
+    }
+
+    /// Another broker fetches what it does not have yet. Some: it is to be taken in.
+    pub(crate) fn fetched_by(&self, log: &Log, fetched: Fetched) -> Result<Option<Proposal>, ErrorCode> {
+        let Some(replica) = self.replica.borrow().clone() else {
+            return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
+        };
+        let proposal = {
+            let mut role = replica.role.borrow_mut();
+            let Role::Leader(Some(leadership)) = &mut *role else {
+                return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+            };
+            // Kafka: who is no replica is told that it knows more than the leader.
+            if !leadership.fetched(fetched, log.durable_offset(), host().wall_ms()) {
+                return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
+            }
+            leadership.expand(fetched.replica_id, replica.high_watermark.get(), replica.may_join())
+        };
+        self.advance();
+        Ok(proposal)
+    }
+
+    /// Whether a replica in sync has what a consumer would read next.
+    pub(crate) fn has_follower_at(&self, replica_id: i32, offset: i64) -> bool {
+        let Some(replica) = self.replica.borrow().clone() else { return false };
+        let role = replica.role.borrow();
+        matches!(&*role, Role::Leader(Some(leadership)) if leadership.has_at(replica_id, offset))
+    }
+
+    /// Those that are behind for too long are to leave the replicas in sync.
+    pub(crate) fn shrink(&self) -> Option<Proposal> {
+        let (replica, log) = (self.replica.borrow().clone()?, self.log()?);
+        let mut role = replica.role.borrow_mut();
+        let Role::Leader(Some(leadership)) = &mut *role else { return None };
+        leadership.shrink(log.durable_offset(), self.limits_of(&replica), host().wall_ms())
+    }
+
+    /// What the controller said to a proposal: the replicas in sync and the partition's epoch, or that it is not to be.
+    pub(crate) fn conclude(&self, leader_epoch: i32, decided: Option<(Vec<i32>, i32)>) {
+        let Some(replica) = self.replica.borrow().clone() else { return };
+        if let Role::Leader(Some(leadership)) = &mut *replica.role.borrow_mut()
+            && leadership.leader_epoch == leader_epoch
+        {
+            match decided {
+                Some((isr, partition_epoch)) => leadership.confirm(&isr, partition_epoch),
+                None => leadership.give_up(),
+            }
+        }
+        self.advance();
+    }
+
+    /// Where this leadership began: until all who count have that, nobody can say where the log ends for consumers.
+    pub(crate) fn knows_its_end(&self, log: &Log) -> bool {
+        let Some(replica) = self.replica.borrow().clone() else { return true };
+        let role = replica.role.borrow();
+        match &*role {
+            Role::Leader(Some(leadership)) => self.high_watermark(log) >= leadership.epoch_start(),
+            Role::Leader(None) | Role::Follower { .. } => true,
+        }
+    }
+
+    /// The broker stops, or the partition goes.
+    pub(crate) fn end_replica(&self) {
+        if let Some(replica) = &*self.replica.borrow() {
+            replica.fail_waiting(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+    }
+}

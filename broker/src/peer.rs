@@ -1,0 +1,242 @@
+//! A connection to another node: one request at a time. Kafka's nodes have one for each purpose, so that what waits in one holds up
+//! nothing else.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use protocol::api_key::ApiKey;
+use protocol::frame::{self, LENGTH_BYTES, RequestHead};
+use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, Message};
+use protocol::primitives::Reader;
+use reactor::{Conn, host};
+use rustls::ClientConfig;
+
+use crate::config::membership::Address;
+use crate::config::sasl::ClientLogin;
+use crate::patience::within;
+use crate::promise::aside;
+use crate::transport::tls::Tls;
+
+mod login;
+
+/// Why a node gave no answer. The connection is closed; the next request opens another.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum PeerError {
+    #[error("{address} cannot be reached: {why}")]
+    Unreachable { address: Address, why: String },
+    #[error("{address} has not answered {api} for {} ms", .patience.as_millis())]
+    Silent { address: Address, api: &'static str, patience: Duration },
+    #[error("{address} refuses this node: {why}")]
+    Refused { address: Address, why: String },
+    #[error("{address} does not serve {api}")]
+    Unserved { address: Address, api: &'static str },
+    #[error("{address} answers {api} with what makes no sense: {why}")]
+    Malformed { address: Address, api: &'static str, why: String },
+}
+
+/// How this node shows other ones who it is, and whom it believes. By default there is nothing to show.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Credentials {
+    pub(crate) tls: Option<Arc<ClientConfig>>,
+    pub(crate) login: Option<ClientLogin>,
+}
+
+/// Another node, for one purpose.
+pub(crate) struct Peer {
+    address: Address,
+    credentials: Credentials,
+    client_id: String,
+    open: Option<Open>,
+}
+
+struct Open {
+    conn: Rc<dyn Conn>,
+    /// Highest version of each API that the node serves.
+    served: BTreeMap<i16, i16>,
+    correlation_id: i32,
+    heard: BytesMut,
+    /// When the node wants to know anew who asks.
+    until_ns: Option<u64>,
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        self.conn.close();
+    }
+}
+
+/// What an answer's decoded form may weigh for each of its bytes, and in any case.
+const WEIGHT: usize = 16;
+const WEIGHT_BASE: usize = 1 << 20;
+/// No answer that was asked for is larger.
+const ANSWER_BYTES_MAX: usize = 512 << 20;
+/// How much room is made for an answer before more of it has come.
+const READ_BYTES: usize = 256 << 10;
+/// The first version whose answer every Kafka with a metadata log gives.
+const API_VERSIONS: i16 = 3;
+
+impl Peer {
+    pub(crate) fn new(address: Address, client_id: impl Into<String>, credentials: &Credentials) -> Self {
+        Self { address, credentials: credentials.clone(), client_id: client_id.into(), open: None }
+    }
+
+    pub(crate) fn address(&self) -> &Address {
+        &self.address
+    }
+
+    /// Asks in the highest version that both sides know, and waits for the answer.
+    pub(crate) async fn ask<Q: Message, A: Message>(
+        &mut self,
+        request: &Q,
+        patience: Duration,
+    ) -> Result<A, PeerError> {
+        let (version, body) = self.ask_undecoded(request, patience).await?;
+        self.decode(&body, version)
+    }
+
+    /// As `ask`; the answer's version and body.
+    pub(crate) async fn ask_undecoded<Q: Message>(
+        &mut self,
+        request: &Q,
+        patience: Duration,
+    ) -> Result<(i16, Bytes), PeerError> {
+        let api = Q::KEY.and_then(ApiKey::from_i16).expect("only requests are asked");
+        // Dropped half-way the connection is of no use: it is put back when the answer is there.
+        let open = self.open.take();
+        let asking = async {
+            let is_due = |open: &Open| open.until_ns.is_some_and(|until_ns| host().now_ns() >= until_ns);
+            let mut open = match open.filter(|open| !is_due(open)) {
+                Some(open) => open,
+                None => self.connect().await?,
+            };
+            let version = open.served.get(&api.as_i16()).map(|served| api.versions().1.min(*served));
+            let unserved = || PeerError::Unserved { address: self.address.clone(), api: api.name() };
+            let version = version.ok_or_else(unserved)?;
+            let body = self.exchange(&mut open, api, version, request).await?;
+            Ok((open, version, body))
+        };
+        match within(patience, asking).await {
+            Some(Ok((open, version, body))) => {
+                self.open = Some(open);
+                Ok((version, body))
+            }
+            Some(Err(error)) => Err(error),
+            None => Err(PeerError::Silent { address: self.address.clone(), api: api.name(), patience }),
+        }
+    }
+
+    async fn connect(&self) -> Result<Open, PeerError> {
+        let mut why = "its name has no address".to_owned();
+        for address in resolve(&self.address).await.map_err(|why| self.unreachable(why))? {
+            let connected = match host().connect(address).await {
+                Ok(conn) => self.encrypted(conn).await,
+                Err(error) => Err(error),
+            };
+            let conn = match connected {
+                Ok(conn) => conn,
+                Err(error) => {
+                    why = error.to_string();
+                    continue;
+                }
+            };
+            let served = BTreeMap::new();
+            let mut open = Open { conn, served, correlation_id: 0, heard: BytesMut::new(), until_ns: None };
+            let request = ApiVersionsRequest {
+                client_software_name: "millstream".to_owned(),
+                client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
+                ..ApiVersionsRequest::default()
+            };
+            let body = self.exchange(&mut open, ApiKey::ApiVersions, API_VERSIONS, &request).await?;
+            let answer: ApiVersionsResponse = self.decode(&body, API_VERSIONS)?;
+            open.served = answer.api_keys.iter().map(|row| (row.api_key, row.max_version)).collect();
+            self.log_in(&mut open).await?;
+            return Ok(open);
+        }
+        Err(self.unreachable(why))
+    }
+
+    async fn encrypted(&self, conn: Rc<dyn Conn>) -> io::Result<Rc<dyn Conn>> {
+        match &self.credentials.tls {
+            Some(config) => Ok(Tls::connect(conn, config.clone(), &self.address.host).await?),
+            None => Ok(conn),
+        }
+    }
+
+    /// The body of the answer.
+    async fn exchange<Q: Message>(
+        &self,
+        open: &mut Open,
+        api: ApiKey,
+        version: i16,
+        request: &Q,
+    ) -> Result<Bytes, PeerError> {
+        open.correlation_id = open.correlation_id.wrapping_add(1);
+        let correlation_id = open.correlation_id;
+        let client_id = Some(Cow::from(&*self.client_id));
+        let head = RequestHead { key: api, version, correlation_id, client_id };
+        let frame = head.frame(request).map_err(|error| self.malformed(api, &error))?;
+        open.conn.write(&[frame]).await.map_err(|error| self.unreachable(error.to_string()))?;
+        let answer = self.hear(open, api).await?;
+        let mut reader = Reader::new(&answer);
+        let answered = frame::decode_response_head(&mut reader, api, version)
+            .map_err(|error| self.malformed(api, &error))?;
+        if answered != correlation_id {
+            return Err(self.malformed(api, &format!("an answer to request {answered}")));
+        }
+        Ok(answer.slice(answer.len() - reader.remaining()..))
+    }
+
+    fn decode<A: Message>(&self, body: &Bytes, version: i16) -> Result<A, PeerError> {
+        let budget = WEIGHT_BASE + body.len().saturating_mul(WEIGHT);
+        let answer = A::decode(&mut Reader::with_budget(body, budget), version);
+        let api = A::KEY.and_then(ApiKey::from_i16).expect("only requests are answered");
+        answer.map_err(|error| self.malformed(api, &error))
+    }
+
+    async fn hear(&self, open: &mut Open, api: ApiKey) -> Result<Bytes, PeerError> {
+        self.hear_bytes(open, LENGTH_BYTES).await?;
+        let prefix = open.heard[..LENGTH_BYTES].try_into().expect("so many bytes");
+        let bytes =
+            frame::frame_len(prefix, ANSWER_BYTES_MAX).map_err(|error| self.malformed(api, &error))?;
+        open.heard.advance(LENGTH_BYTES);
+        self.hear_bytes(open, bytes).await?;
+        Ok(open.heard.split_to(bytes).freeze())
+    }
+
+    async fn hear_bytes(&self, open: &mut Open, bytes: usize) -> Result<(), PeerError> {
+        while open.heard.len() < bytes {
+            open.heard.reserve((bytes - open.heard.len()).clamp(LENGTH_BYTES, READ_BYTES));
+            let read = open.conn.read(&mut open.heard).await;
+            match read {
+                Ok(0) => return Err(self.unreachable("it has closed the connection".to_owned())),
+                Ok(_) => {}
+                Err(error) => return Err(self.unreachable(error.to_string())),
+            }
+        }
+        Ok(())
+    }
+
+    fn unreachable(&self, why: String) -> PeerError {
+        PeerError::Unreachable { address: self.address.clone(), why }
+    }
+
+    fn malformed(&self, api: ApiKey, why: &dyn fmt::Display) -> PeerError {
+        PeerError::Malformed { address: self.address.clone(), api: api.name(), why: why.to_string() }
+    }
+}
+
+/// The addresses of a name. Whoever knows it may take long to say.
+async fn resolve(address: &Address) -> Result<Vec<SocketAddr>, String> {
+    if let Ok(ip) = address.host.parse() {
+        return Ok(vec![SocketAddr::new(ip, address.port)]);
+    }
+    let asked = (address.host.clone(), address.port);
+    aside(move || asked.to_socket_addrs().map(Iterator::collect).map_err(|error| error.to_string())).await
+}

@@ -1,0 +1,21 @@
+//! Who a client is: what both sides of a login say. Bytes in, bytes out; what has to be looked up comes as an argument.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+use reactor::Host;
+
+pub(crate) mod client;
+pub(crate) mod exchange;
+pub(crate) mod gssapi;
+pub(crate) mod jwt;
+pub(crate) mod login;
+mod oauthbearer;
+pub(crate) mod plain;
+pub(crate) mod scram;
+pub(crate) mod token;
+
+/// What nobody can guess, and can be printed.
+pub(crate) fn nonce(host: &dyn Host) -> String {
+    let drawn: Vec<u8> = (0..3).flat_map(|_| host.random().to_be_bytes()).collect();
+    STANDARD_NO_PAD.encode(drawn)
+}

@@ -1,0 +1,221 @@
+//! How far a connection is with showing who it speaks for, and what it may say next.
+
+use std::mem;
+use std::num::NonZeroU64;
+
+use protocol::api_key::ApiKey;
+
+use super::exchange::{Exchange, Shown};
+use crate::config::sasl::Mechanism;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) enum Login {
+    /// Its listener does not ask.
+    #[default]
+    NotAsked,
+    /// It has to begin. Kafka: versions can be asked for first, once.
+    Expected {
+        knows_versions: bool,
+    },
+    UnderWay(Box<Attempt>),
+    Done(Session),
+    /// Nothing that comes is answered any more.
+    Failed,
+}
+
+/// The client has chosen a mechanism.
+#[derive(Clone, Debug)]
+pub(crate) struct Attempt {
+    pub(crate) mechanism: Mechanism,
+    pub(crate) exchange: Exchange,
+    /// Messages come as they are, and not in requests.
+    pub(crate) is_bare: bool,
+    /// Who is in already logs in anew.
+    pub(crate) began_again_ns: Option<u64>,
+}
+
+/// Kept as long as the connection is there, so it is small.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Session {
+    mechanism: Mechanism,
+    until_ns: Option<NonZeroU64>,
+    /// When the client last began to log in anew.
+    began_again_ns: Option<NonZeroU64>,
+}
+
+/// What comes of a handshake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Handshake {
+    Agreed,
+    /// The listener has no such mechanism: the connection ends.
+    Unsupported,
+    /// It is not the time for it, and all stays as it was.
+    Untimely,
+    /// It is not the time for it, and the connection ends.
+    Interrupts,
+}
+
+/// Kafka: nobody logs in anew more often.
+const AGAIN_NS_MIN: u64 = 1_000_000_000;
+
+impl Login {
+    /// Of a connection to a listener that asks.
+    pub(crate) fn expected() -> Self {
+        Self::Expected { knows_versions: false }
+    }
+
+    /// Whether the next frame is no request but a message of the exchange.
+    pub(crate) fn is_bare(&self) -> bool {
+        matches!(self, Self::UnderWay(attempt) if attempt.is_bare)
+    }
+
+    /// The client is in, or nobody asks; and if it was in, its time is not over.
+    fn is_in(&self, now_ns: impl FnOnce() -> u64) -> bool {
+        match self {
+            Self::NotAsked | Self::Done(Session { until_ns: None, .. }) => true,
+            Self::Done(Session { until_ns: Some(until_ns), .. }) => now_ns() <= until_ns.get(),
+            Self::Expected { .. } | Self::UnderWay(_) | Self::Failed => false,
+        }
+    }
+
+    /// Whether this may be asked now. Who may not has lost.
+    pub(crate) fn admits(&mut self, key: ApiKey, now_ns: impl Fn() -> u64) -> bool {
+        let is_admitted = match self {
+            Self::Expected { knows_versions } if key == ApiKey::ApiVersions => {
+                !mem::replace(knows_versions, true)
+            }
+            Self::Expected { .. } => key == ApiKey::SaslHandshake,
+            Self::UnderWay(_) => matches!(key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate),
+            Self::Done(session)
+                if key == ApiKey::SaslHandshake && !session.has_just_begun_again(now_ns()) =>
+            {
+                true
+            }
+            _ => self.is_in(now_ns),
+        };
+        if !is_admitted {
+            *self = Self::Failed;
+        }
+        is_admitted
+    }
+
+    /// `wanted`: none, if the listener does not have it. `is_bare`: as old clients go on.
+    pub(crate) fn shake_hands(&mut self, wanted: Option<Mechanism>, is_bare: bool, now_ns: u64) -> Handshake {
+        let session = match self {
+            Self::NotAsked => return Handshake::Untimely,
+            // Kafka: what has no end is not renewed.
+            Self::Done(session) if session.until_ns.is_none() || session.has_just_begun_again(now_ns) => {
+                return Handshake::Untimely;
+            }
+            Self::Done(session) => Some(*session),
+            Self::Expected { .. } => None,
+            Self::UnderWay(_) | Self::Failed => {
+                *self = Self::Failed;
+                return Handshake::Interrupts;
+            }
+        };
+        let Some(mechanism) = wanted else {
+            *self = Self::Failed;
+            return Handshake::Unsupported;
+        };
+        // Kafka: this is agreed to, but nothing comes after it.
+        *self = if session.is_some_and(|session| session.mechanism != mechanism) {
+            Self::Failed
+        } else {
+            let exchange = Exchange::new(mechanism);
+            let began_again_ns = session.map(|_| now_ns);
+            Self::UnderWay(Box::new(Attempt { mechanism, exchange, is_bare, began_again_ns }))
+        };
+        Handshake::Agreed
+    }
+}
+
+impl Attempt {
+    /// The client is in. `max_ms`: how long the listener lets a login hold. The session, and how long it lasts; 0: as long as
+    /// the connection.
+    pub(crate) fn session(
+        &self,
+        shown: &Shown,
+        max_ms: Option<i64>,
+        now_ms: i64,
+        now_ns: u64,
+    ) -> (Session, i64) {
+        let left_ms = shown.until_ms.map(|until_ms| (until_ms - now_ms).max(0));
+        let lasts_ms = left_ms.into_iter().chain(max_ms).min();
+        let ns =
+            |ms: i64| NonZeroU64::new(now_ns.saturating_add(ms.unsigned_abs().saturating_mul(1_000_000)));
+        let session = Session {
+            mechanism: self.mechanism,
+            until_ns: lasts_ms.and_then(ns),
+            began_again_ns: self.began_again_ns.and_then(NonZeroU64::new),
+        };
+        (session, lasts_ms.unwrap_or(0))
+    }
+}
+
+impl Session {
+    fn has_just_begun_again(&self, now_ns: u64) -> bool {
+        self.began_again_ns.is_some_and(|began_ns| now_ns.saturating_sub(began_ns.get()) < AGAIN_NS_MIN)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PLAIN: Option<Mechanism> = Some(Mechanism::Plain);
+
+    fn log_in(login: &mut Login, max_ms: Option<i64>, now_ns: u64) -> i64 {
+        let Login::UnderWay(attempt) = login else { panic!("{login:?}") };
+        let (session, lasts_ms) = attempt.session(&Shown::user("a"), max_ms, 0, now_ns);
+        *login = Login::Done(session);
+        lasts_ms
+    }
+
+    #[test]
+    fn a_login_has_its_order() {
+        let mut login = Login::expected();
+        assert!(!login.is_in(|| 0));
+        assert_eq!(login.shake_hands(PLAIN, true, 1), Handshake::Agreed);
+        assert!(login.is_bare() && !login.is_in(|| 0));
+        assert_eq!(log_in(&mut login, None, 1), 0);
+        assert!(login.is_in(|| u64::MAX) && !login.is_bare());
+        assert_eq!(login.shake_hands(PLAIN, false, 2), Handshake::Untimely, "it has no end");
+        let mut login = Login::expected();
+        assert_eq!(login.shake_hands(PLAIN, false, 2), Handshake::Agreed);
+        assert_eq!(login.shake_hands(PLAIN, false, 2), Handshake::Interrupts);
+        assert!(!login.is_in(|| 0));
+        assert_eq!(Login::NotAsked.shake_hands(PLAIN, false, 1), Handshake::Untimely);
+        assert_eq!(Login::expected().shake_hands(None, false, 1), Handshake::Unsupported);
+    }
+
+    #[test]
+    fn a_session_ends_unless_it_is_renewed() {
+        let second = AGAIN_NS_MIN;
+        let mut login = Login::expected();
+        login.shake_hands(PLAIN, false, 1);
+        assert_eq!(log_in(&mut login, Some(2000), 1), 2000);
+        assert!(login.is_in(|| 2 * second) && !login.is_in(|| 2 * second + 2));
+        assert_eq!(login.shake_hands(PLAIN, false, second), Handshake::Agreed);
+        log_in(&mut login, Some(2000), second);
+        assert_eq!(login.shake_hands(PLAIN, false, 2 * second - 1), Handshake::Untimely);
+        assert!(login.is_in(|| 3 * second));
+        assert_eq!(login.shake_hands(Some(Mechanism::ScramSha256), false, 2 * second), Handshake::Agreed);
+        assert!(matches!(login, Login::Failed), "another mechanism is no renewal");
+    }
+
+    #[test]
+    fn what_was_shown_may_end_before_the_session() {
+        let attempt = |shown: &Shown, max_ms| {
+            let mut login = Login::expected();
+            login.shake_hands(PLAIN, false, 1);
+            let Login::UnderWay(attempt) = login else { panic!("{login:?}") };
+            attempt.session(shown, max_ms, 1000, 1).1
+        };
+        let until = |until_ms| Shown { until_ms: Some(until_ms), ..Shown::user("a") };
+        assert_eq!(attempt(&until(1500), Some(2000)), 500);
+        assert_eq!(attempt(&until(1500), None), 500);
+        assert_eq!(attempt(&until(9000), Some(2000)), 2000);
+        assert_eq!(attempt(&until(0), None), 0);
+    }
+}

@@ -1,0 +1,81 @@
+//! OAUTHBEARER (RFC 7628): who shows a token of the identity provider is whom the token names.
+
+use super::exchange::{Known, Refused, Shown, Step};
+use super::jwt::{self, Unfit};
+
+/// What separates the parts of a message; alone it says that the client has heard why it was refused.
+const SEPARATOR: char = '\u{1}';
+/// Kafka: with this the exchange goes on, once.
+const REFUSED: &str = "{\"status\":\"invalid_token\"}";
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Server {
+    is_refused: bool,
+}
+
+pub(super) fn response(token: &str) -> Vec<u8> {
+    format!("n,,{SEPARATOR}auth=Bearer {token}{SEPARATOR}{SEPARATOR}").into_bytes()
+}
+
+impl Server {
+    pub(super) fn step(&mut self, message: &[u8], known: &Known<'_>) -> Result<Step, Refused> {
+        if self.is_refused {
+            return Err(Refused::because(REFUSED));
+        }
+        let text = std::str::from_utf8(message).map_err(|_| Refused::plainly())?;
+        let (authorize, token) = parse(text).ok_or_else(Refused::plainly)?;
+        let rules = known.sasl.oauthbearer.as_ref().ok_or_else(Refused::plainly)?;
+        // Without keys nobody comes in.
+        let judged = known.jwks.ok_or(Unfit::UnknownKey);
+        let bearer = match judged.and_then(|keys| jwt::judge(token, keys, rules, known.now_ms)) {
+            Ok(bearer) => bearer,
+            Err(why) => {
+                (known.unfit)(why);
+                self.is_refused = true;
+                return Ok(Step::GoesOn(REFUSED.into()));
+            }
+        };
+        if !authorize.is_empty() && authorize != bearer.user {
+            return Err(Refused::because(format!(
+                "Authentication failed: Client requested an authorization id ({authorize}) that is different from the token's \
+                 principal name ({})",
+                bearer.user
+            )));
+        }
+        Ok(Step::Done(
+            Vec::new(),
+            Shown { user: bearer.user, by_token: false, until_ms: Some(bearer.until_ms) },
+        ))
+    }
+}
+
+/// In whose name, and the token.
+fn parse(text: &str) -> Option<(&str, &str)> {
+    let (header, pairs) = text.split_once(SEPARATOR)?;
+    let authorize = header.strip_prefix("n,")?.strip_suffix(',')?;
+    let authorize = if authorize.is_empty() { "" } else { authorize.strip_prefix("a=")? };
+    let pairs = pairs.strip_suffix(SEPARATOR)?;
+    let value = pairs.split(SEPARATOR).find_map(|pair| pair.strip_prefix("auth="))?;
+    let (scheme, token) = value.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| (authorize, token.trim_start()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tokens_are_found_in_messages() {
+        assert_eq!(parse(std::str::from_utf8(&response("a.b.c")).unwrap()), Some(("", "a.b.c")));
+        assert_eq!(parse("n,a=bob,\u{1}ext=1\u{1}auth=bearer  x\u{1}\u{1}"), Some(("bob", "x")));
+        for bad in [
+            "",
+            "\u{1}",
+            "n,,\u{1}\u{1}",
+            "y,,\u{1}auth=Bearer x\u{1}\u{1}",
+            "n,,\u{1}auth=Basic x\u{1}\u{1}",
+        ] {
+            assert_eq!(parse(bad), None, "{bad}");
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! What is kept of a password: with it a server can tell who knows the password, and cannot say it itself.
+
+use std::num::NonZeroU32;
+
+use bytes::Bytes;
+use cluster::metadata::Security;
+use ring::{digest, hmac, pbkdf2};
+use subtle::ConstantTimeEq;
+
+pub(crate) const ITERATIONS_MIN: u32 = 4096;
+
+/// The function that a mechanism is named after.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Hash {
+    Sha256,
+    Sha512,
+}
+
+impl Hash {
+    /// By the name of the mechanism.
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        match name {
+            "SCRAM-SHA-256" => Some(Self::Sha256),
+            "SCRAM-SHA-512" => Some(Self::Sha512),
+            _ => None,
+        }
+    }
+
+    /// As Kafka numbers them in requests and records.
+    pub(crate) fn code(self) -> i8 {
+        match self {
+            Self::Sha256 => 1,
+            Self::Sha512 => 2,
+        }
+    }
+
+    pub(super) fn keyed(self, key: &[u8], message: &[u8]) -> hmac::Tag {
+        let algorithm = match self {
+            Self::Sha256 => hmac::HMAC_SHA256,
+            Self::Sha512 => hmac::HMAC_SHA512,
+        };
+        hmac::sign(&hmac::Key::new(algorithm, key), message)
+    }
+
+    pub(super) fn digest(self, message: &[u8]) -> digest::Digest {
+        let algorithm = match self {
+            Self::Sha256 => &digest::SHA256,
+            Self::Sha512 => &digest::SHA512,
+        };
+        digest::digest(algorithm, message)
+    }
+
+    fn bytes(self) -> usize {
+        match self {
+            Self::Sha256 => digest::SHA256_OUTPUT_LEN,
+            Self::Sha512 => digest::SHA512_OUTPUT_LEN,
+        }
+    }
+}
+
+/// `SaltedPassword`. It takes a millisecond or more, and is meant to.
+pub(crate) fn salted_password(hash: Hash, password: &str, salt: &[u8], iterations: NonZeroU32) -> Vec<u8> {
+    let algorithm = match hash {
+        Hash::Sha256 => pbkdf2::PBKDF2_HMAC_SHA256,
+        Hash::Sha512 => pbkdf2::PBKDF2_HMAC_SHA512,
+    };
+    let mut salted = vec![0; hash.bytes()];
+    pbkdf2::derive(algorithm, iterations, salt, password.as_bytes(), &mut salted);
+    salted
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Credential {
+    pub(crate) salt: Bytes,
+    pub(crate) iterations: u32,
+    pub(crate) stored_key: Bytes,
+    pub(crate) server_key: Bytes,
+}
+
+impl std::fmt::Debug for Credential {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("[hidden]")
+    }
+}
+
+impl Credential {
+    /// Of a password that is known here.
+    pub(crate) fn of(hash: Hash, password: &str, salt: Bytes, iterations: NonZeroU32) -> Self {
+        let salted = salted_password(hash, password, &salt, iterations);
+        let stored_key = hash.digest(hash.keyed(&salted, b"Client Key").as_ref());
+        Self {
+            salt,
+            iterations: iterations.get(),
+            stored_key: Bytes::copy_from_slice(stored_key.as_ref()),
+            server_key: Bytes::copy_from_slice(hash.keyed(&salted, b"Server Key").as_ref()),
+        }
+    }
+
+    /// Whether a password is the one. It takes as long as [`Credential::of`].
+    pub(crate) fn is_of(&self, hash: Hash, password: &str) -> bool {
+        let iterations = NonZeroU32::new(self.iterations).unwrap_or(NonZeroU32::MIN);
+        let said = Self::of(hash, password, self.salt.clone(), iterations);
+        bool::from(said.stored_key.ct_eq(&self.stored_key))
+    }
+
+    /// That of a user, as the cluster keeps it.
+    pub(crate) fn find(security: &Security, hash: Hash, user: &str) -> Option<Self> {
+        let kept = security.scram.get(&(user.to_owned(), hash.code()))?;
+        Some(Self {
+            salt: kept.salt.clone(),
+            iterations: u32::try_from(kept.iterations).ok()?,
+            stored_key: kept.stored_key.clone(),
+            server_key: kept.server_key.clone(),
+        })
+    }
+
+    /// For who does not exist, the same every time and on every broker: nobody else can tell it from that of a user. What
+    /// others cannot know is taken from the first user's. No password fits it.
+    pub(crate) fn imagined(security: &Security, hash: Hash, user: &str) -> Self {
+        let first = security.scram.values().find(|it| it.mechanism == hash.code());
+        let secret = first.map_or(&[][..], |it| &it.server_key);
+        let drawn = |what: &str| hash.keyed(secret, format!("{what} {user}").as_bytes());
+        let salt = Bytes::copy_from_slice(drawn("salt").as_ref());
+        let salt_bytes = first.map_or(SALT_BYTES, |it| it.salt.len()).min(salt.len());
+        let iterations = first.and_then(|it| u32::try_from(it.iterations).ok()).unwrap_or(ITERATIONS_MIN);
+        Self {
+            salt: salt.slice(..salt_bytes),
+            iterations,
+            stored_key: Bytes::copy_from_slice(drawn("stored key").as_ref()),
+            server_key: Bytes::copy_from_slice(drawn("server key").as_ref()),
+        }
+    }
+}
+
+/// Of what Kafka's tools make.
+const SALT_BYTES: usize = 26;

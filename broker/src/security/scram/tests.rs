@@ -1,0 +1,139 @@
+//! Both sides against the RFC and against each other.
+
+use bytes::Bytes;
+use cluster::metadata::Security;
+use protocol::messages::UserScramCredentialRecord;
+
+use super::*;
+use crate::config::sasl::Sasl;
+use crate::security::exchange::{Known, Refused, Shown, Step};
+use crate::transport::settings::Secret;
+
+const SALT: &[u8] = b"[m\x99h\x9d\x12\x35\x8e\xec\xa0\x4b\x14\x12\x36\xfa\x81";
+
+fn security(users: &[(&str, Hash, &str)]) -> Security {
+    let mut security = Security::default();
+    for (name, hash, password) in users {
+        let iterations = ITERATIONS_MIN.try_into().unwrap();
+        let it = Credential::of(*hash, password, Bytes::from_static(SALT), iterations);
+        let record = UserScramCredentialRecord {
+            name: (*name).to_owned(),
+            mechanism: hash.code(),
+            salt: it.salt,
+            stored_key: it.stored_key,
+            server_key: it.server_key,
+            iterations: it.iterations.cast_signed(),
+        };
+        security.scram.insert(((*name).to_owned(), hash.code()), record);
+    }
+    security
+}
+
+fn step(server: &mut Server, message: &[u8], security: &Security, nonce: &str) -> Result<Step, Refused> {
+    let sasl = Sasl::default();
+    server.step(
+        message,
+        &Known { sasl: &sasl, security, token: &|_, _| None, jwks: None, unfit: &|_| {}, now_ms: 0, nonce },
+    )
+}
+
+/// A whole login; None once it was refused.
+fn log_in(hash: Hash, security: &Security, user: &str, password: &str) -> Option<Shown> {
+    let mut client = Client::new(hash, user, Secret(Some(password.to_owned())), false, "fyko+d2l".to_owned());
+    let mut server = Server::new(hash);
+    let Ok(Step::GoesOn(challenge)) = step(&mut server, &client.first(), security, "3rfcNHYJY1Z") else {
+        panic!("nobody is refused before the end");
+    };
+    let proof = client.step(&challenge).unwrap().unwrap();
+    match step(&mut server, &proof, security, "") {
+        Ok(Step::Done(signature, shown)) => {
+            assert_eq!(client.step(&signature), Ok(None), "the server knows it, too");
+            Some(shown)
+        }
+        refused => {
+            assert_eq!(refused, Err(Refused::plainly()));
+            None
+        }
+    }
+}
+
+/// RFC 7677, section 3.
+#[test]
+fn the_rfcs_login_is_ours_on_both_sides() {
+    let first = "n,,n=user,r=rOprNGfwEbeRWgbNEkqO";
+    let challenge = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
+    let proof = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
+                 p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
+    let signature = "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=";
+
+    let password = Secret(Some("pencil".to_owned()));
+    let mut client = Client::new(Hash::Sha256, "user", password, false, "rOprNGfwEbeRWgbNEkqO".to_owned());
+    assert_eq!(client.first(), first.as_bytes());
+    assert_eq!(client.step(challenge.as_bytes()).unwrap().unwrap(), proof.as_bytes());
+    assert_eq!(client.step(signature.as_bytes()), Ok(None));
+
+    let security = security(&[("user", Hash::Sha256, "pencil")]);
+    let mut server = Server::new(Hash::Sha256);
+    let asked = step(&mut server, first.as_bytes(), &security, "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0");
+    assert_eq!(asked, Ok(Step::GoesOn(challenge.into())));
+    let done = step(&mut server, proof.as_bytes(), &security, "");
+    assert_eq!(done, Ok(Step::Done(signature.into(), Shown::user("user"))));
+}
+
+#[test]
+fn who_knows_the_password_is_in_and_nobody_else() {
+    for hash in [Hash::Sha256, Hash::Sha512] {
+        let security = security(&[("a=b,c", hash, "pass"), ("bob", hash, "word")]);
+        assert_eq!(log_in(hash, &security, "a=b,c", "pass"), Some(Shown::user("a=b,c")));
+        for (user, password) in [("a=b,c", "word"), ("nobody", "pass"), ("bob", "")] {
+            assert_eq!(log_in(hash, &security, user, password), None);
+        }
+    }
+    let other = security(&[("bob", Hash::Sha512, "word")]);
+    assert_eq!(log_in(Hash::Sha256, &other, "bob", "word"), None, "it has one for the other kind only");
+}
+
+#[test]
+fn who_is_unknown_is_asked_as_everybody_is() {
+    let security = security(&[("alice", Hash::Sha256, "x")]);
+    let ask = |user: &str, nonce: &str| {
+        let first = format!("n,,n={user},r=abc");
+        match step(&mut Server::new(Hash::Sha256), first.as_bytes(), &security, nonce) {
+            Ok(Step::GoesOn(challenge)) => String::from_utf8(challenge).unwrap(),
+            other => panic!("{other:?}"),
+        }
+    };
+    let (known, unknown) = (ask("alice", "n"), ask("eve", "n"));
+    assert_eq!(known.len(), unknown.len());
+    assert_eq!(unknown, ask("eve", "n"), "the same salt every time");
+    assert_ne!(unknown, ask("mallory", "n"));
+}
+
+#[test]
+fn hostile_messages_are_refused() {
+    let security = security(&[("user", Hash::Sha256, "pencil")]);
+    for bad in ["", "y,,n=user,r=x", "n,a=other,n=user,r=x", "c=biws,r=x,p=AAAA"] {
+        assert!(step(&mut Server::new(Hash::Sha256), bad.as_bytes(), &security, "s").is_err(), "{bad}");
+    }
+    for bad in
+        ["c=biws,r=xs", "c=biws,r=x,p=AAAA", "c=biws,r=xs,p=", "c=biws,r=xs,p=AAAA", "c=eSws,r=xs,p=AAAA"]
+    {
+        let mut server = Server::new(Hash::Sha256);
+        step(&mut server, b"n,,n=user,r=x", &security, "s").unwrap();
+        assert_eq!(step(&mut server, bad.as_bytes(), &security, ""), Err(Refused::plainly()), "{bad}");
+    }
+    let client = || Client::new(Hash::Sha256, "u", Secret(Some("p".to_owned())), false, "mine".to_owned());
+    for bad in [
+        "r=mine,s=AAAA,i=4096",
+        "r=other,s=AAAA,i=4096",
+        "r=mine1,s=AAAA,i=4095",
+        "r=mine1,s=AAAA,i=2000000000",
+        "r=mine1,s=?,i=4096",
+        "e=other-error",
+    ] {
+        assert!(client().step(bad.as_bytes()).is_err(), "{bad}");
+    }
+    let mut client = client();
+    client.step(b"r=mine1,s=AAAA,i=4096").unwrap();
+    assert!(client.step(b"v=AAAA").is_err(), "this server does not know the password");
+}

@@ -1,0 +1,145 @@
+//! A broker whose machine is simulated. It begins behind what only a process has (locks, signals, HTTP, a line on standard
+//! output) and runs from there on what every broker runs.
+
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
+
+use cluster::data_dirs::{DataDir, MetadataLog, Owner, metadata_log};
+use protocol::ids::Uuid;
+use storage::checkpoint::{
+    MetaProperties, parse_meta_properties, parse_partition_metadata, print_meta_properties,
+};
+use storage::data_dir::folder_name;
+use storage::disk::LocalFuture;
+use storage::disk::memory::{MemoryDisk, Random};
+use storage::format::{META_PROPERTIES, PARTITION_METADATA};
+
+use super::keys::AllKeys;
+use super::{Listening, ServerError, Start, core, data_dirs, membership};
+use crate::config::{CommandLine, Config, Sources};
+use crate::partition::home::Place;
+use crate::shard::{self, Shard, here};
+
+/// One broker, from its start to its end.
+pub struct Broker {
+    start: Arc<Start>,
+    started: mpsc::Receiver<Result<Vec<Listening>, ServerError>>,
+}
+
+impl Broker {
+    /// `settings`: as on the command line, `name=value`. The disk is its only data directory; what the start writes there
+    /// before its cores run is durable at once.
+    pub fn new(
+        settings: Vec<String>,
+        cores: usize,
+        disk: &MemoryDisk,
+        random: &mut Random,
+    ) -> Result<Self, String> {
+        let config = configured(settings, cores)?;
+        let (cluster_id, found) = look_at(disk, &config, random)?;
+        let (sender, started) = mpsc::channel();
+        let start = Start {
+            cluster_id,
+            places: vec![Place { path: PathBuf::from(&found.path), is_log_dir: true }],
+            dirs: Mutex::new(vec![found]),
+            metadata_log: 0,
+            keys: AllKeys::default(),
+            ballast: |_| {},
+            cores_ready: AtomicUsize::new(0),
+            config: Arc::new(config),
+            is_open: Arc::new(AtomicBool::new(false)),
+            started: sender,
+        };
+        Ok(Self { start: Arc::new(start), started })
+    }
+
+    /// What each core runs, from start to stop.
+    pub fn core(&self) -> LocalFuture<'static, ()> {
+        Box::pin(core(self.start.clone()))
+    }
+
+    /// Clients are let in. Who is told to stop before that is not: it is killed.
+    pub fn is_open(&self) -> bool {
+        self.start.is_open.load(Ordering::Acquire)
+    }
+
+    /// Once: that clients can come, or why the start was refused.
+    pub fn started(&self) -> Option<Result<(), String>> {
+        let told = self.started.try_recv().ok()?;
+        Some(told.map(drop).map_err(|error| error.to_string()))
+    }
+}
+
+/// Tells the core whose [`Here`] is in place to stop serving.
+pub fn begin_closing() {
+    membership::begin_closing(&here());
+}
+
+/// What a core keeps on its thread.
+#[derive(Default)]
+pub struct Here(Option<Rc<Shard>>);
+
+impl Here {
+    /// Exchanges it with what the thread has: before a core does anything, and after it.
+    pub fn swap(&mut self) {
+        shard::swap_here(&mut self.0);
+    }
+}
+
+fn configured(settings: Vec<String>, cores: usize) -> Result<Config, String> {
+    let command_line = CommandLine {
+        data_dir: Some(PathBuf::from("simulated")),
+        shards: Some(cores),
+        settings,
+        ..CommandLine::default()
+    };
+    let sources = Sources {
+        file: None,
+        environment: Vec::new(),
+        command_line: &command_line,
+        cpus: cores,
+        host_name: "simulated",
+        read: |_| Err("there are no files".to_owned()),
+    };
+    Config::load(&sources).map_err(|error| error.to_string())
+}
+
+/// What [`data_dirs::prepare`] does with folders of the kernel's.
+fn look_at(disk: &MemoryDisk, config: &Config, random: &mut Random) -> Result<(String, DataDir), String> {
+    let mut new_id = || Uuid::from_random(Uuid::from_u64_pair(random.any(), random.any()).0);
+    let properties = match disk.contents(META_PROPERTIES) {
+        Some(bytes) => Some(parse_meta_properties(&bytes).map_err(|error| error.to_string())?),
+        None => None,
+    };
+    let mut found = DataDir {
+        path: config.log_dirs[0].display().to_string(),
+        id: properties.as_ref().and_then(|it| it.directory_id),
+        fresh_id: new_id(),
+        ..DataDir::default()
+    };
+    let owner = |folder: &str| {
+        let named = disk.contents(&format!("{folder}/{PARTITION_METADATA}"));
+        let named = named.and_then(|bytes| parse_partition_metadata(&bytes).ok());
+        named.map_or(Owner::Unknown, Owner::Topic)
+    };
+    for name in disk.paths().iter().filter(|path| !path.contains('/')) {
+        data_dirs::take_in(&mut found, name, disk.contents(name).is_none(), || owner(name));
+    }
+    let cluster_id = properties.map(|it| it.cluster_id).or_else(|| config.cluster_id.clone());
+    let cluster_id = cluster_id.unwrap_or_else(|| new_id().to_string());
+    if !found.has_metadata_log {
+        for folder in &mut found.folders {
+            folder.owner = owner(&folder_name(&folder.topic, folder.partition));
+        }
+    }
+    let is_new = matches!(metadata_log(std::slice::from_ref(&found), None)?, MetadataLog::New(_));
+    if is_new && found.id.is_none() {
+        let (directory_id, node_id) = (Some(found.fresh_id), config.node_id);
+        let properties = MetaProperties { cluster_id: cluster_id.clone(), node_id, directory_id };
+        disk.put(META_PROPERTIES, &print_meta_properties(&properties));
+        found.id = directory_id;
+    }
+    Ok((cluster_id, found))
+}

@@ -1,0 +1,130 @@
+//! Who may do what: handlers ask here before they do or say anything. Without an authorizer everybody may do everything, and
+//! asking costs next to nothing.
+
+use cluster::access::{Asker, Operation, Resource, ResourceType, Rule};
+use cluster::metadata::ResourceKind;
+use protocol::api_key::ApiKey;
+use protocol::error_code::ErrorCode;
+use protocol::topic_key::TopicKey;
+
+use super::Shard;
+use super::connections::Caller;
+
+pub(crate) mod audit;
+pub(crate) mod rights;
+
+/// What one caller may do by one request.
+#[derive(Clone, Copy)]
+pub(crate) struct Rights<'a> {
+    shard: &'a Shard,
+    caller: &'a Caller,
+    api: ApiKey,
+}
+
+impl Shard {
+    pub(crate) fn rights<'a>(&'a self, caller: &'a Caller, api: ApiKey) -> Rights<'a> {
+        Rights { shard: self, caller, api }
+    }
+}
+
+impl Rights<'_> {
+    /// Whether the caller may do what it tries to do.
+    pub(crate) fn allow(&self, wants: Operation, with: Resource<'_>) -> bool {
+        self.decide(wants, with, true)
+    }
+
+    /// As [`Self::allow`] of what was not asked for by name, or can be had in another way: to go without is no attempt at anything.
+    pub(crate) fn show(&self, wants: Operation, with: Resource<'_>) -> bool {
+        self.decide(wants, with, false)
+    }
+
+    /// As [`Self::allow`] of a topic as those call it who produce and fetch. Kafka: that there is none of an id is no secret.
+    pub(crate) fn allow_topic(&self, wants: Operation, topic: TopicKey<'_>) -> bool {
+        if self.shard.config.authorizer.is_none() {
+            return true;
+        }
+        match topic {
+            TopicKey::Name(name) => self.allow(wants, Resource::topic(&String::from_utf8_lossy(name))),
+            TopicKey::Id(id) => {
+                let image = self.shard.image.borrow();
+                image.topics.by_id(id).is_none_or(|topic| self.allow(wants, Resource::topic(&topic.name)))
+            }
+        }
+    }
+
+    /// As [`Self::allow`] of the settings of something, or how the refusal is called.
+    pub(crate) fn allow_configs(&self, wants: Operation, kind: i8, name: &str) -> Result<(), ErrorCode> {
+        let (resource, error) = match ResourceKind::from_code(kind) {
+            Some(ResourceKind::Topic) => (Resource::topic(name), ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+            Some(ResourceKind::Group) => (Resource::group(name), ErrorCode::GROUP_AUTHORIZATION_FAILED),
+            Some(ResourceKind::Broker | ResourceKind::BrokerLogger | ResourceKind::ClientMetrics) => {
+                (Resource::CLUSTER, ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
+            }
+            // It is refused for that.
+            None => return Ok(()),
+        };
+        if self.allow(wants, resource) { Ok(()) } else { Err(error) }
+    }
+
+    fn decide(&self, wants: Operation, with: Resource<'_>, is_attempt: bool) -> bool {
+        if self.shard.config.authorizer.is_none() {
+            return true;
+        }
+        debug_assert!(rights::has(self.api, wants, with.kind), "{:?}: {wants:?} {with:?}", self.api);
+        let rule = self.rule(wants, with);
+        if self.shard.config.audit_log.takes(rule.allows(), is_attempt) {
+            self.audit(wants, with, rule);
+        }
+        rule.allows()
+    }
+
+    fn rule(&self, wants: Operation, with: Resource<'_>) -> Rule {
+        let Some(authorizer) = &self.shard.config.authorizer else { return Rule::DefaultAllow };
+        let identity = self.caller.identity.borrow();
+        let asker = Asker { principal: &identity.principal, address: self.caller.peer.ip().to_canonical() };
+        authorizer.decide(&self.shard.image.borrow().security.acls, asker, wants, with)
+    }
+
+    /// Whether the caller may do something with at least one resource of a kind.
+    pub(crate) fn allow_any(&self, wants: Operation, kind: ResourceType) -> bool {
+        let Some(authorizer) = &self.shard.config.authorizer else { return true };
+        let identity = self.caller.identity.borrow();
+        let asker = Asker { principal: &identity.principal, address: self.caller.peer.ip().to_canonical() };
+        authorizer.allows_any(&self.shard.image.borrow().security.acls, asker, wants, kind)
+    }
+
+    /// Whether nothing is kept from the caller.
+    pub(crate) fn are_all(&self) -> bool {
+        let authorizer = self.shard.config.authorizer.as_ref();
+        authorizer.is_none_or(|it| it.super_users.contains(&self.caller.identity.borrow().principal))
+    }
+
+    /// What the caller may do with a resource, as clients are told: a bit for each operation.
+    pub(crate) fn operations(&self, with: Resource<'_>) -> i32 {
+        let may = |operation: &&Operation| self.rule(**operation, with).allows();
+        with.kind.operations().iter().filter(may).fold(0, |bits, operation| bits | 1 << operation.code())
+    }
+
+    /// As [`Self::operations`] of the cluster; nothing for who may not see it.
+    pub(crate) fn cluster_operations(&self) -> i32 {
+        match self.allow(Operation::Describe, Resource::CLUSTER) {
+            true => self.operations(Resource::CLUSTER),
+            false => 0,
+        }
+    }
+}
+
+/// Kafka's words for those who ask for ACLs where nothing goes by them.
+pub(crate) const NO_AUTHORIZER: &str = "No Authorizer is configured.";
+
+/// What a refusal is called.
+pub(crate) fn refusal(error: ErrorCode) -> Option<String> {
+    let what = match error {
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED => "Topic",
+        ErrorCode::GROUP_AUTHORIZATION_FAILED => "Group",
+        ErrorCode::CLUSTER_AUTHORIZATION_FAILED => "Cluster",
+        ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => "Transactional Id",
+        _ => return None,
+    };
+    Some(format!("{what} authorization failed."))
+}

@@ -1,0 +1,79 @@
+//! The audit log: who was denied or allowed what, and why, in the words of Kafka's. Lines are written on a helper thread; while that
+//! is slow they wait, up to a number, and then are left out and counted.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use cluster::access::{Operation, Resource, ResourceType, Rule};
+use reactor::host;
+use storage::disk::Class;
+
+use super::Rights;
+
+/// Lines of a core that nobody has written yet.
+const WAITING_MAX: usize = 10_000;
+
+/// A core's part of it.
+#[derive(Default)]
+pub(crate) struct Audit {
+    waiting: RefCell<Vec<String>>,
+    is_writing: Cell<bool>,
+}
+
+impl Rights<'_> {
+    pub(super) fn audit(&self, wants: Operation, with: Resource<'_>, rule: Rule) {
+        let shard = self.shard;
+        if shard.audit.waiting.borrow().len() >= WAITING_MAX {
+            return shard.metrics.audit_lines_dropped.add(1);
+        }
+        let verdict = if rule.allows() { "Allowed" } else { "Denied" };
+        let line = format!(
+            "Principal = {} is {verdict} operation = {} from host = {} on resource = {}:LITERAL:{} for request = {} with \
+             resourceRefCount = 1 based on rule {}",
+            self.caller.identity.borrow().principal,
+            wants.name(),
+            self.caller.peer.ip().to_canonical(),
+            type_name(with.kind),
+            with.name,
+            self.api.name(),
+            rule.describe(&shard.image.borrow().security.acls),
+        );
+        shard.audit.write(line);
+    }
+}
+
+impl Audit {
+    fn write(self: &Rc<Self>, line: String) {
+        self.waiting.borrow_mut().push(line);
+        if !self.is_writing.replace(true) {
+            host().spawn(Class::Background, Box::pin(self.clone().write_all()));
+        }
+    }
+
+    async fn write_all(self: Rc<Self>) {
+        loop {
+            let lines = self.waiting.take();
+            if lines.is_empty() {
+                break;
+            }
+            // What names hold must not look like a line of its own.
+            let write = move || {
+                lines.iter().for_each(|line| tracing::info!("{}", line.replace(char::is_control, " ")));
+            };
+            host().offload(Box::new(write)).await;
+        }
+        self.is_writing.set(false);
+    }
+}
+
+/// As Kafka's audit log calls it.
+fn type_name(kind: ResourceType) -> &'static str {
+    match kind {
+        ResourceType::Topic => "Topic",
+        ResourceType::Group => "Group",
+        ResourceType::Cluster => "Cluster",
+        ResourceType::TransactionalId => "TransactionalId",
+        ResourceType::DelegationToken => "DelegationToken",
+        ResourceType::User => "User",
+    }
+}

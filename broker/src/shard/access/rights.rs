@@ -1,0 +1,167 @@
+//! What each API asks for. It asks for nothing else, and a test shows that it does without none.
+
+use cluster::access::Operation::{self, *};
+use cluster::access::ResourceType::{self, *};
+use protocol::api_key::ApiKey;
+
+/// An API, what a caller must be allowed to do, and with what. Several rows are several rights, of which sometimes one is enough.
+pub(crate) const RIGHTS: &[(ApiKey, Operation, ResourceType)] = &[
+    (ApiKey::Produce, Write, Topic),
+    (ApiKey::Produce, Write, TransactionalId),
+    (ApiKey::Fetch, Read, Topic),
+    // A broker with a replica.
+    (ApiKey::Fetch, ClusterAction, Cluster),
+    (ApiKey::ListOffsets, Describe, Topic),
+    (ApiKey::Metadata, Describe, Topic),
+    // For topics that are created by being asked for, one of these.
+    (ApiKey::Metadata, Create, Cluster),
+    (ApiKey::Metadata, Create, Topic),
+    // Who wants to know what it may do.
+    (ApiKey::Metadata, Describe, Cluster),
+    (ApiKey::OffsetCommit, Read, Group),
+    (ApiKey::OffsetCommit, Read, Topic),
+    (ApiKey::OffsetFetch, Describe, Group),
+    (ApiKey::OffsetFetch, Describe, Topic),
+    (ApiKey::FindCoordinator, Describe, Group),
+    (ApiKey::FindCoordinator, Describe, TransactionalId),
+    (ApiKey::JoinGroup, Read, Group),
+    (ApiKey::Heartbeat, Read, Group),
+    (ApiKey::LeaveGroup, Read, Group),
+    (ApiKey::SyncGroup, Read, Group),
+    (ApiKey::DescribeGroups, Describe, Group),
+    // All groups, or those.
+    (ApiKey::ListGroups, Describe, Cluster),
+    (ApiKey::ListGroups, Describe, Group),
+    // Either.
+    (ApiKey::CreateTopics, Create, Cluster),
+    (ApiKey::CreateTopics, Create, Topic),
+    // To be told how the topic is set.
+    (ApiKey::CreateTopics, DescribeConfigs, Topic),
+    // All topics, or those; and to see the name of one that is known by id.
+    (ApiKey::DeleteTopics, Delete, Cluster),
+    (ApiKey::DeleteTopics, Delete, Topic),
+    (ApiKey::DeleteTopics, Describe, Topic),
+    (ApiKey::DeleteRecords, Delete, Topic),
+    (ApiKey::InitProducerId, Write, TransactionalId),
+    // Or Write on any topic.
+    (ApiKey::InitProducerId, IdempotentWrite, Cluster),
+    // Either.
+    (ApiKey::OffsetForLeaderEpoch, ClusterAction, Cluster),
+    (ApiKey::OffsetForLeaderEpoch, Describe, Topic),
+    (ApiKey::AddPartitionsToTxn, Write, TransactionalId),
+    (ApiKey::AddPartitionsToTxn, Write, Topic),
+    // In the versions of brokers.
+    (ApiKey::AddPartitionsToTxn, ClusterAction, Cluster),
+    (ApiKey::AddOffsetsToTxn, Write, TransactionalId),
+    (ApiKey::AddOffsetsToTxn, Read, Group),
+    (ApiKey::EndTxn, Write, TransactionalId),
+    // Either.
+    (ApiKey::WriteTxnMarkers, Alter, Cluster),
+    (ApiKey::WriteTxnMarkers, ClusterAction, Cluster),
+    (ApiKey::TxnOffsetCommit, Write, TransactionalId),
+    (ApiKey::TxnOffsetCommit, Read, Group),
+    (ApiKey::TxnOffsetCommit, Read, Topic),
+    (ApiKey::DescribeAcls, Describe, Cluster),
+    (ApiKey::CreateAcls, Alter, Cluster),
+    (ApiKey::DeleteAcls, Alter, Cluster),
+    (ApiKey::DescribeConfigs, DescribeConfigs, Topic),
+    (ApiKey::DescribeConfigs, DescribeConfigs, Group),
+    (ApiKey::DescribeConfigs, DescribeConfigs, Cluster),
+    (ApiKey::AlterConfigs, AlterConfigs, Topic),
+    (ApiKey::AlterConfigs, AlterConfigs, Group),
+    (ApiKey::AlterConfigs, AlterConfigs, Cluster),
+    (ApiKey::IncrementalAlterConfigs, AlterConfigs, Topic),
+    (ApiKey::IncrementalAlterConfigs, AlterConfigs, Group),
+    (ApiKey::IncrementalAlterConfigs, AlterConfigs, Cluster),
+    (ApiKey::AlterReplicaLogDirs, Alter, Cluster),
+    (ApiKey::DescribeLogDirs, Describe, Cluster),
+    (ApiKey::CreatePartitions, Alter, Topic),
+    (ApiKey::DeleteGroups, Delete, Group),
+    (ApiKey::ElectLeaders, Alter, Cluster),
+    (ApiKey::AlterPartitionReassignments, Alter, Cluster),
+    (ApiKey::ListPartitionReassignments, Describe, Cluster),
+    (ApiKey::OffsetDelete, Delete, Group),
+    (ApiKey::OffsetDelete, Read, Topic),
+    (ApiKey::DescribeClientQuotas, DescribeConfigs, Cluster),
+    (ApiKey::AlterClientQuotas, AlterConfigs, Cluster),
+    (ApiKey::DescribeUserScramCredentials, Describe, Cluster),
+    (ApiKey::AlterUserScramCredentials, Alter, Cluster),
+    // For somebody else.
+    (ApiKey::CreateDelegationToken, CreateTokens, User),
+    // Others' than one's own: the token itself, or all of its owner's.
+    (ApiKey::DescribeDelegationToken, Describe, DelegationToken),
+    (ApiKey::DescribeDelegationToken, DescribeTokens, User),
+    (ApiKey::DescribeQuorum, Describe, Cluster),
+    (ApiKey::UpdateFeatures, Alter, Cluster),
+    // Who wants to know what it may do.
+    (ApiKey::DescribeCluster, Describe, Cluster),
+    (ApiKey::DescribeProducers, Read, Topic),
+    (ApiKey::UnregisterBroker, Alter, Cluster),
+    (ApiKey::UnregisterController, Alter, Cluster),
+    (ApiKey::DescribeTransactions, Describe, TransactionalId),
+    (ApiKey::DescribeTransactions, Describe, Topic),
+    (ApiKey::ListTransactions, Describe, TransactionalId),
+    (ApiKey::ConsumerGroupHeartbeat, Read, Group),
+    (ApiKey::ConsumerGroupHeartbeat, Describe, Topic),
+    (ApiKey::ConsumerGroupDescribe, Describe, Group),
+    (ApiKey::ConsumerGroupDescribe, Describe, Topic),
+    (ApiKey::ListConfigResources, DescribeConfigs, Cluster),
+    (ApiKey::DescribeTopicPartitions, Describe, Topic),
+];
+
+/// Who is who, or what a client says of itself.
+#[cfg(test)]
+pub(crate) const FOR_EVERYBODY: &[ApiKey] = &[
+    ApiKey::ApiVersions,
+    ApiKey::SaslHandshake,
+    ApiKey::SaslAuthenticate,
+    // The token says who may.
+    ApiKey::RenewDelegationToken,
+    ApiKey::ExpireDelegationToken,
+    ApiKey::GetTelemetrySubscriptions,
+    ApiKey::PushTelemetry,
+];
+
+pub(super) fn has(api: ApiKey, wants: Operation, with: ResourceType) -> bool {
+    RIGHTS.contains(&(api, wants, with))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// docs/rights.md, from the table.
+    fn document() -> String {
+        let mut text = String::from(
+            "# What each API asks for\n\nAs in Apache Kafka. Sometimes one of several rights is enough. Generated from \
+             `broker/src/shard/access/rights.rs`;\n`UPDATE_DOCS=1 cargo test -p broker` writes it anew. \
+             [Rights](security.md#rights) says how rules are made.\n\n| API | Operation | On |\n|--|--|--|\n",
+        );
+        let mut rows: Vec<String> = RIGHTS
+            .iter()
+            .map(|(api, wants, with)| format!("| {} | {} | {} |", api.name(), wants.name(), with.name()))
+            .collect();
+        rows.extend(FOR_EVERYBODY.iter().map(|api| format!("| {} | | |", api.name())));
+        rows.iter().for_each(|row| text.push_str(&format!("{row}\n")));
+        text
+    }
+
+    #[test]
+    #[allow(clippy::disallowed_methods, reason = "a test of a file in the source tree")]
+    fn rights_in_the_manual_are_current() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/rights.md");
+        if std::env::var_os("UPDATE_DOCS").is_some() {
+            std::fs::write(path, document()).unwrap();
+        }
+        assert_eq!(std::fs::read_to_string(path).unwrap_or_default(), document());
+    }
+
+    #[test]
+    fn each_right_stands_once() {
+        let once: BTreeSet<_> = RIGHTS.iter().map(|(api, wants, with)| (api.name(), *wants, *with)).collect();
+        assert_eq!(once.len(), RIGHTS.len());
+        assert!(has(ApiKey::Fetch, Read, Topic) && !has(ApiKey::Fetch, Write, Topic));
+    }
+}

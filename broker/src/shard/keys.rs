@@ -1,0 +1,71 @@
+//! The keys of listeners with TLS. They are read anew when their files change, or when a setting of theirs does; connections that
+//! are open keep what they began with.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use super::Shard;
+use crate::config::values::Values;
+use crate::promise::aside;
+use crate::transport::key::Key;
+use crate::transport::settings::SslSettings;
+use crate::transport::stores::StoreError;
+
+/// Those of every listener that has some, by its index.
+pub(crate) type Keys = BTreeMap<usize, Key>;
+
+impl Shard {
+    /// Core 0: has every core use new keys, where a listener's files are others than they were. What cannot be read changes
+    /// nothing.
+    pub(crate) async fn renew_keys(self: &Rc<Self>) {
+        let known: Vec<(usize, Key)> =
+            self.keys.borrow().iter().map(|(at, key)| (*at, key.clone())).collect();
+        for (index, mut key) in known {
+            let listener = &self.config.listeners[index].name;
+            let values = self.config.values_now(&self.image.borrow());
+            let renewed = match ssl_settings(&values, listener) {
+                Ok(settings) => {
+                    let renewed;
+                    (key, renewed) = aside(move || {
+                        let renewed = key.renew(settings);
+                        (key, renewed)
+                    })
+                    .await;
+                    renewed
+                }
+                Err(error) => Err(error),
+            };
+            match renewed {
+                Ok(false) => {}
+                Ok(true) => {
+                    tracing::info!(listener, "new keys are in use");
+                    self.use_key(index, key).await;
+                }
+                Err(error) => {
+                    tracing::error!(listener, %error, "new keys cannot be used; the old ones stay");
+                    self.keys.borrow_mut().insert(index, key);
+                }
+            }
+        }
+    }
+
+    async fn use_key(self: &Rc<Self>, index: usize, key: Key) {
+        self.on_every_core(move |shard| {
+            shard.keys.borrow_mut().insert(index, key.clone());
+            Box::pin(std::future::ready(()))
+        })
+        .await;
+    }
+
+    /// They are read again though their files are as they were.
+    pub(super) fn distrust_keys(&self) {
+        self.keys.borrow_mut().values_mut().for_each(Key::distrust);
+    }
+}
+
+/// What a listener's TLS goes by.
+pub(crate) fn ssl_settings(values: &Values, listener: &str) -> Result<SslSettings, StoreError> {
+    let own = values.narrowed_to(listener);
+    let said = |name: &str| own.value(name).map(|value| value.to_string());
+    SslSettings::of(said).map_err(|(setting, message)| StoreError::Setting(setting, message))
+}

@@ -1,0 +1,88 @@
+//! What Kafka's `ssl.` settings say of one side of a connection. Brokers and clients have the same names for them.
+
+use std::path::PathBuf;
+
+use cluster::access::CertificateNames;
+
+/// One side's keys, whom it trusts, and what it agrees to.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SslSettings {
+    pub(crate) key_store: Store,
+    pub(crate) trust_store: Store,
+    /// Of the private key, where it has one of its own.
+    pub(crate) key_password: Secret,
+    pub(crate) client_auth: ClientAuth,
+    /// As Java calls them; none: all that are good.
+    pub(crate) protocols: Vec<String>,
+    pub(crate) cipher_suites: Vec<String>,
+    /// Whether a client compares the server's name with its certificate.
+    pub(crate) checks_host_name: bool,
+    pub(crate) names: CertificateNames,
+}
+
+/// Where keys or certificates are: in a file, or in the settings themselves.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Store {
+    pub(crate) location: Option<PathBuf>,
+    pub(crate) password: Secret,
+    /// PEM texts.
+    pub(crate) key: Secret,
+    pub(crate) certificates: Secret,
+}
+
+/// Not to be seen in any message.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct Secret(pub(crate) Option<String>);
+
+impl std::fmt::Debug for Secret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(if self.0.is_some() { "[hidden]" } else { "none" })
+    }
+}
+
+/// Whether a server asks for certificates.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum ClientAuth {
+    #[default]
+    None,
+    /// Who has one shows it.
+    Requested,
+    Required,
+}
+
+impl SslSettings {
+    /// `said`: the value of a setting, if one is given or it has a default.
+    pub(crate) fn of(said: impl Fn(&str) -> Option<String>) -> Result<Self, (&'static str, String)> {
+        let said = |name: &str| said(name).filter(|text| !text.is_empty());
+        let list = |name: &str| -> Vec<String> {
+            let text = said(name).unwrap_or_default();
+            text.split(',').map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned).collect()
+        };
+        const RULES: &str = "ssl.principal.mapping.rules";
+        let rules = said(RULES).unwrap_or_default();
+        Ok(Self {
+            key_store: Store {
+                location: said("ssl.keystore.location").map(PathBuf::from),
+                password: Secret(said("ssl.keystore.password")),
+                key: Secret(said("ssl.keystore.key")),
+                certificates: Secret(said("ssl.keystore.certificate.chain")),
+            },
+            trust_store: Store {
+                location: said("ssl.truststore.location").map(PathBuf::from),
+                password: Secret(said("ssl.truststore.password")),
+                key: Secret::default(),
+                certificates: Secret(said("ssl.truststore.certificates")),
+            },
+            key_password: Secret(said("ssl.key.password")),
+            client_auth: match said("ssl.client.auth").as_deref() {
+                Some("required") => ClientAuth::Required,
+                Some("requested") => ClientAuth::Requested,
+                _ => ClientAuth::None,
+            },
+            protocols: list("ssl.enabled.protocols"),
+            cipher_suites: list("ssl.cipher.suites"),
+            checks_host_name: said("ssl.endpoint.identification.algorithm").is_some(),
+            names: CertificateNames::parse(&rules).map_err(|message| (RULES, message))?,
+        })
+    }
+}

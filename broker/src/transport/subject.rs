@@ -1,0 +1,81 @@
+//! The subject of a certificate as Java writes it, which is what Kafka's rules and users' names go by.
+
+use std::fmt::Write;
+
+use rustls::pki_types::CertificateDer;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::der_parser::asn1_rs::Tag;
+use x509_parser::prelude::FromDer;
+use x509_parser::x509::AttributeTypeAndValue;
+
+use super::der::tagged;
+
+/// RFC 2253's own names; others are written as numbers.
+const KEYWORDS: &[(&str, &str)] = &[
+    ("2.5.4.3", "CN"),
+    ("2.5.4.6", "C"),
+    ("2.5.4.7", "L"),
+    ("2.5.4.8", "ST"),
+    ("2.5.4.10", "O"),
+    ("2.5.4.11", "OU"),
+    ("2.5.4.9", "STREET"),
+    ("0.9.2342.19200300.100.1.25", "DC"),
+    ("0.9.2342.19200300.100.1.1", "UID"),
+];
+
+/// `CN=eve,O=Mill\, Inc,C=DE`: the last part first.
+pub(crate) fn subject(certificate: &CertificateDer<'_>) -> Result<String, String> {
+    let (_, certificate) = X509Certificate::from_der(certificate).map_err(|error| error.to_string())?;
+    let parts = certificate.subject().iter_rdn().map(|part| {
+        let pairs: Vec<String> = part.iter().map(pair).collect();
+        pairs.join("+")
+    });
+    let mut parts: Vec<String> = parts.collect();
+    parts.reverse();
+    Ok(parts.join(","))
+}
+
+fn pair(attribute: &AttributeTypeAndValue<'_>) -> String {
+    let number = attribute.attr_type().to_id_string();
+    let keyword = KEYWORDS.iter().find(|(known, _)| *known == number).map(|(_, keyword)| keyword);
+    let value = attribute.attr_value();
+    if let (Some(keyword), Some(text)) = (keyword, text(value.tag(), value.data)) {
+        return format!("{keyword}={}", escaped(&text));
+    }
+    let mut pair = format!("{number}=#");
+    for byte in tagged(value.tag().0 as u8, value.data) {
+        write!(pair, "{byte:02x}").expect("a text takes all");
+    }
+    pair
+}
+
+fn text(tag: Tag, data: &[u8]) -> Option<String> {
+    match tag {
+        Tag::Utf8String | Tag::PrintableString | Tag::Ia5String | Tag::NumericString => {
+            String::from_utf8(data.to_vec()).ok()
+        }
+        Tag::T61String => Some(data.iter().copied().map(char::from).collect()),
+        Tag::BmpString => {
+            let units = data.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
+            char::decode_utf16(units).collect::<Result<_, _>>().ok()
+        }
+        _ => None,
+    }
+}
+
+fn escaped(text: &str) -> String {
+    let last = text.trim_end_matches(' ').len();
+    let first = text.len() - text.trim_start_matches(' ').len();
+    let mut escaped = String::with_capacity(text.len());
+    for (at, char) in text.char_indices() {
+        if char == '\0' {
+            escaped.push_str("\\00");
+            continue;
+        }
+        if ",=+<>#;\"\\".contains(char) || at < first || at >= last {
+            escaped.push('\\');
+        }
+        escaped.push(char);
+    }
+    escaped
+}

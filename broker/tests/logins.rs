@@ -1,0 +1,263 @@
+//! Listeners that ask who comes: clients that others wrote get in by each mechanism, and whoever does not keep to the order is out.
+#![allow(clippy::disallowed_methods, reason = "real processes, sockets and time")]
+
+use std::net::SocketAddr;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use commands::{free_address, run};
+use process::Server;
+use protocol::messages::create_delegation_token_request::CreatableRenewers;
+use protocol::messages::{
+    ApiVersionsRequest, ApiVersionsResponse, CreateDelegationTokenRequest, CreateDelegationTokenResponse,
+    DescribeDelegationTokenRequest, DescribeDelegationTokenResponse, ExpireDelegationTokenRequest,
+    ExpireDelegationTokenResponse, MetadataRequest, MetadataResponse, SaslAuthenticateRequest,
+    SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+};
+use rdkafka::config::ClientConfig;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rskafka::client::{ClientBuilder, Credentials, SaslConfig};
+use wire::{Heard, Wire};
+
+#[path = "cli/process.rs"]
+mod commands;
+#[path = "server/process.rs"]
+mod process;
+#[path = "server/wire.rs"]
+mod wire;
+
+const PATIENCE: Duration = Duration::from_secs(20);
+const USERS: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
+                     required user_carol=\"c\" user_dave=\"d\";";
+
+/// A broker with a listener that asks and one that does not.
+struct Guarded {
+    server: Server,
+    address: SocketAddr,
+}
+
+impl Guarded {
+    fn start(name: &str, settings: &[&str]) -> Self {
+        let mut server = Server::start(name, &["--shards", "2"]);
+        server.stop();
+        let address = free_address();
+        let listeners = format!("listeners=PLAINTEXT://{},SASL_PLAINTEXT://{address}", server.address());
+        let mechanisms = "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
+        let all = [&[listeners.as_str(), mechanisms, USERS], settings].concat();
+        let arguments: Vec<&str> = all.iter().flat_map(|it| ["--set", it]).collect();
+        server.set_arguments(&[&["--shards", "2"], &arguments[..]].concat());
+        server.start_again();
+        Self { server, address: address.parse().expect("an address") }
+    }
+
+    fn add_user(&self, name: &str, password: &str) {
+        let done = run(&["user", "add", name, "-b", &self.server.bootstrap()], password.as_bytes());
+        assert_eq!(done.code, 0, "{done:?}");
+    }
+
+    /// A connection that has agreed on PLAIN.
+    fn greeted(&self) -> Wire {
+        let mut wire = Wire::connect(self.address);
+        let answer = shake_hands(&mut wire, 1, "PLAIN");
+        assert_eq!((answer.error_code, answer.mechanisms.len()), (0, 3));
+        wire
+    }
+
+    fn logged_in(&self, user: &str, password: &str) -> Wire {
+        let mut wire = self.greeted();
+        assert_eq!(say(&mut wire, user, password).error_code, 0);
+        wire
+    }
+}
+
+fn shake_hands(wire: &mut Wire, version: i16, mechanism: &str) -> SaslHandshakeResponse {
+    wire.ask(version, &SaslHandshakeRequest { mechanism: mechanism.to_owned() })
+}
+
+fn say(wire: &mut Wire, user: &str, password: &str) -> SaslAuthenticateResponse {
+    let auth_bytes = format!("\0{user}\0{password}").into_bytes().into();
+    wire.ask(2, &SaslAuthenticateRequest { auth_bytes })
+}
+
+fn is_served(wire: &mut Wire) -> bool {
+    wire.try_ask::<_, MetadataResponse>(9, &MetadataRequest::default()).is_ok()
+}
+
+fn is_closed(wire: &mut Wire) -> bool {
+    matches!(wire.hear(PATIENCE), Heard::Closed)
+}
+
+#[test]
+fn clients_log_in_by_each_mechanism() {
+    let broker = Guarded::start("logins", &[]);
+    broker.add_user("alice", "wonder=land,");
+    let address = broker.address.to_string();
+    let client = |password: &str| -> BaseConsumer {
+        let mut config = ClientConfig::new();
+        config.set("bootstrap.servers", &address).set("security.protocol", "sasl_plaintext");
+        config.set("sasl.mechanism", "PLAIN").set("sasl.username", "carol").set("sasl.password", password);
+        config.create().expect("librdkafka takes these settings")
+    };
+    let brokers = client("c").fetch_metadata(None, PATIENCE).expect("carol is in").brokers().len();
+    assert_eq!(brokers, 1);
+    assert!(client("x").fetch_metadata(None, Duration::from_secs(2)).is_err());
+
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let is_in = |config: fn(Credentials) -> SaslConfig, password: &str| {
+        let config = config(Credentials::new("alice".to_owned(), password.to_owned()));
+        let connecting = ClientBuilder::new(vec![address.clone()]).sasl_config(config).build();
+        let connecting = async { tokio::time::timeout(Duration::from_secs(5), connecting).await };
+        matches!(runtime.block_on(connecting), Ok(Ok(_)))
+    };
+    for config in [SaslConfig::ScramSha256, SaslConfig::ScramSha512] {
+        assert!(is_in(config, "wonder=land,") && !is_in(config, "wonderland"));
+    }
+}
+
+#[test]
+fn whoever_does_not_keep_to_the_order_is_out() {
+    let broker = Guarded::start("logins-order", &[]);
+    let mut eager = Wire::connect(broker.address);
+    assert!(!is_served(&mut eager), "nothing before the handshake");
+
+    let mut wire = Wire::connect(broker.address);
+    let versions: ApiVersionsResponse = wire.ask(0, &ApiVersionsRequest::default());
+    assert_eq!(versions.error_code, 0);
+    let answer = shake_hands(&mut wire, 1, "GUESS");
+    assert_eq!((answer.error_code, answer.mechanisms.len()), (33, 3));
+    assert!(is_closed(&mut wire));
+
+    assert!(!is_served(&mut broker.greeted()), "nothing before the login");
+    let mut wire = broker.greeted();
+    let began = Instant::now();
+    let refused = say(&mut wire, "carol", "x");
+    assert_eq!(refused.error_code, 58);
+    assert_eq!(refused.error_message.as_deref(), Some("Authentication failed: Invalid username or password"));
+    assert!(began.elapsed() >= Duration::from_millis(100) && is_closed(&mut wire));
+
+    let mut wire = broker.logged_in("carol", "c");
+    assert!(is_served(&mut wire));
+    assert_eq!(say(&mut wire, "carol", "c").error_code, 34);
+    assert!(is_served(&mut wire));
+    let mut plain = Wire::connect(broker.server.address());
+    assert_eq!(shake_hands(&mut plain, 1, "PLAIN").error_code, 34);
+    assert!(is_served(&mut plain), "a listener that does not ask goes on");
+}
+
+#[test]
+fn old_clients_say_it_without_requests() {
+    let broker = Guarded::start("logins-old", &["sasl.server.max.receive.size=1000"]);
+    let mut wire = Wire::connect(broker.address);
+    assert_eq!(shake_hands(&mut wire, 0, "PLAIN").error_code, 0);
+    wire.send_frame(b"\0carol\0c").expect("it listens");
+    assert!(matches!(wire.hear(PATIENCE), Heard::Frame(answer) if answer.is_empty()));
+    assert!(is_served(&mut wire));
+
+    let mut wire = Wire::connect(broker.address);
+    shake_hands(&mut wire, 0, "PLAIN");
+    wire.send_frame(b"\0carol\0x").expect("it listens");
+    assert!(is_closed(&mut wire));
+    let mut wire = broker.greeted();
+    wire.send(&1001_i32.to_be_bytes()).expect("it listens");
+    assert!(is_closed(&mut wire), "no message of a login is so large");
+}
+
+#[test]
+fn a_login_ends_and_can_be_renewed() {
+    let broker = Guarded::start("logins-again", &["connections.max.reauth.ms=3000"]);
+    let mut wire = broker.greeted();
+    assert_eq!(say(&mut wire, "carol", "c").session_lifetime_ms, 3000);
+    let mut idle = broker.logged_in("carol", "c");
+    thread::sleep(Duration::from_millis(1500));
+    assert_eq!(shake_hands(&mut wire, 1, "PLAIN").error_code, 0);
+    assert_eq!(say(&mut wire, "carol", "c").error_code, 0);
+    assert_eq!(shake_hands(&mut wire, 1, "PLAIN").error_code, 34, "not so soon again");
+    assert!(is_served(&mut wire));
+    thread::sleep(Duration::from_millis(2000));
+    assert!(is_served(&mut wire) && !is_served(&mut idle), "it was renewed, and the other was not");
+    assert_eq!(shake_hands(&mut wire, 1, "PLAIN").error_code, 0);
+    let refused = say(&mut wire, "dave", "d");
+    let message = "Cannot change principals during re-authentication from User.carol: User.dave";
+    assert_eq!((refused.error_code, refused.error_message.as_deref()), (58, Some(message)));
+    let mut wire = broker.logged_in("carol", "c");
+    assert_eq!(shake_hands(&mut wire, 1, "SCRAM-SHA-256").error_code, 0);
+    assert!(!is_served(&mut wire), "another mechanism is no renewal");
+}
+
+#[test]
+fn a_delegation_token_lets_in_until_it_ends() {
+    let broker = Guarded::start("logins-tokens", &["delegation.token.secret.key=geheim"]);
+    let mut carol = broker.logged_in("carol", "c");
+    let renewers = vec![CreatableRenewers { principal_type: "User".into(), principal_name: "dave".into() }];
+    let request = CreateDelegationTokenRequest { renewers, max_lifetime_ms: -1, ..Default::default() };
+    let token: CreateDelegationTokenResponse = carol.ask(3, &request);
+    assert_eq!((token.error_code, token.principal_name.as_str(), token.hmac.len()), (0, "carol", 64));
+    let mut plain = Wire::connect(broker.server.address());
+    let refused: CreateDelegationTokenResponse = plain.ask(3, &request);
+    assert_eq!(refused.error_code, 64, "nobody knows who that is");
+
+    let properties = broker.server.data().with_file_name("token.properties");
+    let password = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, &token.hmac);
+    let write = |by_token: &str| {
+        let text = format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.jaas.config=\
+             org.apache.kafka.common.security.scram.ScramLoginModule required username=\"{}\" password=\"{password}\" \
+             tokenauth=\"{by_token}\";\n",
+            token.token_id
+        );
+        std::fs::write(&properties, text).expect("a file of ours");
+    };
+    let is_in = || {
+        let (address, path) = (broker.address.to_string(), properties.to_str().expect("a path of ours"));
+        run(&["topic", "list", "-b", &address, "--timeout", "3", "--command-config", path], b"").code == 0
+    };
+    write("true");
+    assert!(is_in());
+    write("false");
+    assert!(!is_in(), "there is no user of that name");
+    write("true");
+
+    let all = DescribeDelegationTokenRequest { owners: None };
+    let mut dave = broker.logged_in("dave", "d");
+    let seen: DescribeDelegationTokenResponse = dave.ask(3, &all);
+    assert_eq!((seen.tokens.len(), &seen.tokens[0].hmac), (1, &token.hmac), "he may renew it");
+    let expire = ExpireDelegationTokenRequest { hmac: token.hmac.clone(), expiry_time_period_ms: -1 };
+    let gone: ExpireDelegationTokenResponse = dave.ask(2, &expire);
+    assert_eq!(gone.error_code, 0);
+    let gone: ExpireDelegationTokenResponse = dave.ask(2, &expire);
+    assert_eq!(gone.error_code, 62);
+    assert!(!is_in());
+}
+
+#[test]
+fn tokens_of_others_need_a_right() {
+    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let settings = ["delegation.token.secret.key=geheim", authorizer, "super.users=User:ANONYMOUS"];
+    let broker = Guarded::start("logins-tokens-of-others", &settings);
+    let (mut carol, mut dave) = (broker.logged_in("carol", "c"), broker.logged_in("dave", "d"));
+    let of_carol = CreateDelegationTokenRequest {
+        owner_principal_type: Some("User".into()),
+        owner_principal_name: Some("carol".into()),
+        max_lifetime_ms: -1,
+        ..Default::default()
+    };
+    let made = |wire: &mut Wire| {
+        let answer: CreateDelegationTokenResponse = wire.ask(3, &of_carol);
+        (answer.error_code, answer.hmac.len())
+    };
+    assert_eq!(made(&mut carol), (0, 64));
+    assert_eq!(made(&mut dave), (65, 0));
+    let seen = |wire: &mut Wire| {
+        let answer: DescribeDelegationTokenResponse =
+            wire.ask(3, &DescribeDelegationTokenRequest { owners: None });
+        answer.tokens.len()
+    };
+    assert_eq!((seen(&mut carol), seen(&mut dave)), (1, 0));
+    let bootstrap = broker.server.bootstrap();
+    for operation in ["create-tokens", "describe-tokens"] {
+        let words = ["acl", "add", "--allow-principal", "User:dave", "--operation", operation];
+        let done = run(&[&words[..], &["--user-principal", "User:carol", "-b", &bootstrap]].concat(), b"");
+        assert_eq!(done.code, 0, "{done:?}");
+    }
+    assert_eq!((made(&mut dave), seen(&mut dave)), ((0, 64), 2));
+}

@@ -1,0 +1,286 @@
+//! Clients that have a quota are held to it, together and on every core; others are not.
+#![allow(clippy::disallowed_methods, reason = "real processes and time")]
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use process::Server;
+use protocol::error_code::ErrorCode;
+use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use protocol::messages::create_topics_request::CreatableTopic;
+use protocol::messages::{
+    AlterClientQuotasRequest, AlterClientQuotasResponse, ApiVersionsRequest, ApiVersionsResponse,
+    CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, FetchResponse,
+    ProduceResponse,
+};
+use protocol::records::compression::Codec;
+use rdkafka::config::ClientConfig;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::error::KafkaError;
+use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, ThreadedProducer};
+use rdkafka::{ClientContext, Offset, TopicPartitionList};
+use wire::{Wire, batch_of, fetch_request, produce_request};
+
+#[path = "server/process.rs"]
+mod process;
+#[path = "server/wire.rs"]
+mod wire;
+
+/// What was taken longer ago than this does not count. Who takes as much as it can does so once in that time.
+const WINDOW: Duration = Duration::from_secs(11);
+const FLOODED_FOR: Duration = Duration::from_secs(5 + 2 * 11 + 1);
+/// Two seconds' worth go at once, instead of ten.
+const SHORT_WINDOW: [&str; 4] = ["--shards", "2", "--set", "quota.window.num=3"];
+const PARTITIONS: i32 = 4;
+const RECORD_BYTES: usize = 1000;
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn set_quota(wire: &mut Wire, kind: &str, name: Option<&str>, key: &str, value: f64) {
+    let entity = vec![EntityData { entity_type: kind.to_owned(), entity_name: name.map(str::to_owned) }];
+    let ops = vec![OpData { key: key.to_owned(), value, remove: false }];
+    let entries = vec![EntryData { entity, ops }];
+    let answer: AlterClientQuotasResponse =
+        wire.ask(1, &AlterClientQuotasRequest { entries, validate_only: false });
+    assert_eq!(answer.entries[0].error_code, 0, "{:?}", answer.entries[0].error_message);
+}
+
+/// Bytes of records that were acknowledged.
+#[derive(Clone, Default)]
+struct Acknowledged(Arc<AtomicU64>);
+
+impl ClientContext for Acknowledged {}
+
+impl ProducerContext for Acknowledged {
+    type DeliveryOpaque = ();
+
+    fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
+        let message = result.as_ref().expect("who has to wait loses nothing");
+        self.0.fetch_add(message.payload_len() as u64, Ordering::Relaxed);
+    }
+}
+
+fn producer(server: &Server, client_id: &str, acknowledged: &Acknowledged) -> ThreadedProducer<Acknowledged> {
+    ClientConfig::new()
+        .set("bootstrap.servers", server.bootstrap())
+        .set("client.id", client_id)
+        .set("batch.size", "20000")
+        .set("linger.ms", "5")
+        .set("queue.buffering.max.messages", "200")
+        .create_with_context(acknowledged.clone())
+        .expect("a producer")
+}
+
+/// Sends as much as it can for so long.
+fn flood(producer: &ThreadedProducer<Acknowledged>, lasting: Duration) {
+    let (began, payload) = (Instant::now(), [b'x'; RECORD_BYTES]);
+    let mut at = 0;
+    while began.elapsed() < lasting {
+        at += 1;
+        let record = BaseRecord::<(), [u8]>::to("t").partition(at % PARTITIONS).payload(&payload);
+        if producer.send(record).is_err() {
+            thread::sleep(Duration::from_millis(1));
+        }
+    }
+    producer.flush(PATIENCE).expect("everything is answered");
+}
+
+/// What is done a second, once that which may go at once has gone.
+fn steady_rate(done: &AtomicU64) -> f64 {
+    thread::sleep(Duration::from_secs(5));
+    let (began, before) = (Instant::now(), done.load(Ordering::Relaxed));
+    thread::sleep(2 * WINDOW);
+    (done.load(Ordering::Relaxed) - before) as f64 / began.elapsed().as_secs_f64()
+}
+
+#[track_caller]
+fn assert_near(rate: f64, limit: f64) {
+    assert!((0.8..1.1).contains(&(rate / limit)), "{rate:.0} a second where {limit:.0} may be");
+}
+
+#[test]
+fn producers_and_consumers_with_a_quota_are_held_to_it() {
+    const PRODUCED: f64 = 600_000.0;
+    const CONSUMED: f64 = 1_000_000.0;
+    let server = Server::start("quotas-bytes", &["--shards", "2"]);
+    let wire = &mut Wire::connect(server.address());
+    wire.create_topic("t", PARTITIONS);
+    let free = Acknowledged::default();
+    let free_producer = producer(&server, "free", &free);
+    flood(&free_producer, Duration::from_secs(3));
+    set_quota(wire, "client-id", Some("held"), "producer_byte_rate", PRODUCED);
+    set_quota(wire, "client-id", Some("held"), "consumer_byte_rate", CONSUMED);
+
+    let held = Acknowledged::default();
+    // Their connections lie on both cores.
+    let producers = [(); 3].map(|()| producer(&server, "held", &held));
+    let consumed = AtomicU64::new(0);
+    thread::scope(|scope| {
+        for producer in &producers {
+            scope.spawn(|| flood(producer, FLOODED_FOR));
+        }
+        scope.spawn(|| consume(&server, &consumed, FLOODED_FOR));
+        let consuming = scope.spawn(|| steady_rate(&consumed));
+        assert_near(steady_rate(&held.0), PRODUCED);
+        assert_near(consuming.join().expect("it only waits"), CONSUMED);
+    });
+    let before = free.0.load(Ordering::Relaxed);
+    let began = Instant::now();
+    flood(&free_producer, Duration::from_secs(1));
+    let rate = (free.0.load(Ordering::Relaxed) - before) as f64 / began.elapsed().as_secs_f64();
+    assert!(rate > 2.0 * PRODUCED, "{rate:.0} a second, and nothing limits it");
+}
+
+/// Reads the topic again and again.
+fn consume(server: &Server, consumed: &AtomicU64, lasting: Duration) {
+    let consumer: BaseConsumer = ClientConfig::new()
+        .set("bootstrap.servers", server.bootstrap())
+        .set("client.id", "held")
+        .set("group.id", "assigned-by-hand")
+        .set("enable.auto.commit", "false")
+        .set("enable.partition.eof", "true")
+        .set("fetch.message.max.bytes", "100000")
+        .set("queued.max.messages.kbytes", "500")
+        .set("fetch.queue.backoff.ms", "1")
+        .create()
+        .expect("a consumer");
+    let mut assignment = TopicPartitionList::new();
+    for index in 0..PARTITIONS {
+        assignment.add_partition_offset("t", index, Offset::Beginning).expect("an offset");
+    }
+    consumer.assign(&assignment).expect("an assignment");
+    let began = Instant::now();
+    while began.elapsed() < lasting {
+        match consumer.poll(Duration::from_millis(100)) {
+            Some(Ok(message)) => {
+                consumed.fetch_add(message.payload_len() as u64, Ordering::Relaxed);
+            }
+            Some(Err(KafkaError::PartitionEOF(index))) => {
+                consumer.seek("t", index, Offset::Beginning, PATIENCE).expect("it is assigned");
+            }
+            Some(Err(error)) => panic!("{error}"),
+            None => {}
+        }
+    }
+}
+
+/// As the tests' own connections call themselves.
+const CLIENT: Option<&str> = Some("hostile");
+const NO_LIMIT: f64 = 1e12;
+
+fn ping(wire: &mut Wire) -> ApiVersionsResponse {
+    wire.ask(1, &ApiVersionsRequest::default())
+}
+
+/// Whether nothing is heard of a client before it has waited as it was told.
+fn has_to_wait(wire: &mut Wire, told_ms: i32) -> bool {
+    let began = Instant::now();
+    ping(wire);
+    began.elapsed().as_millis() as i32 >= told_ms - 50
+}
+
+#[test]
+fn who_produced_too_much_is_told_at_once_and_heard_later() {
+    let server = Server::start("quotas-told", &SHORT_WINDOW);
+    let [wire, other] = &mut [(); 2].map(|()| Wire::connect(server.address()));
+    wire.create_topic("t", 1);
+    set_quota(other, "client-id", CLIENT, "producer_byte_rate", 1000.0);
+    let batch = batch_of(Codec::None, &[b'x'; 800]);
+    let mut produce = |version| -> i32 {
+        let answer: ProduceResponse = wire.ask(version, &produce_request("t", 0, Some(&batch), -1));
+        assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+        answer.throttle_time_ms
+    };
+    assert_eq!((produce(9), produce(3)), (0, 0), "two seconds' worth");
+    let began = Instant::now();
+    let told_ms = produce(9);
+    assert!(began.elapsed() < Duration::from_millis(500) && (500..1500).contains(&told_ms), "{told_ms}");
+    assert!(has_to_wait(wire, told_ms));
+    // Another connection of the same client, perhaps on another core.
+    let answer: ProduceResponse = other.ask(9, &produce_request("t", 0, Some(&batch), -1));
+    assert!(answer.throttle_time_ms > 0);
+}
+
+#[test]
+fn who_reads_too_much_gets_nothing_and_keeps_its_session() {
+    let server = Server::start("quotas-fetch", &SHORT_WINDOW);
+    let [wire, other] = &mut [(); 2].map(|()| Wire::connect(server.address()));
+    wire.create_topic("t", 1);
+    for _ in 0..3 {
+        assert_eq!(wire.produce("t", 0, &batch_of(Codec::None, &[b'x'; 900])).error_code, 0);
+    }
+    set_quota(other, "client-id", CLIENT, "consumer_byte_rate", 1000.0);
+    let mut request = fetch_request("t", 0, 0, 1000);
+    request.session_epoch = 0;
+    let first: FetchResponse = wire.ask(12, &request);
+    assert!(first.session_id > 0 && first.throttle_time_ms == 0);
+    (request.session_id, request.session_epoch) = (first.session_id, 1);
+    let second: FetchResponse = wire.ask(12, &request);
+    assert_eq!((second.throttle_time_ms, second.responses.len()), (0, 1));
+    request.session_epoch = 2;
+    let third: FetchResponse = wire.ask(12, &request);
+    assert_eq!((third.error_code, third.session_id, third.responses.len()), (0, first.session_id, 0));
+    assert!(third.throttle_time_ms > 0);
+    assert!(has_to_wait(wire, third.throttle_time_ms));
+    set_quota(other, "client-id", CLIENT, "consumer_byte_rate", NO_LIMIT);
+    (request.session_epoch, request.topics) = (3, Vec::new());
+    let fourth: FetchResponse = wire.ask(12, &request);
+    assert_eq!((fourth.error_code, fourth.responses.len()), (0, 1), "what was not said yet");
+}
+
+#[test]
+fn changes_of_topics_are_refused_or_held_up_as_the_version_has_it() {
+    let server =
+        Server::start("quotas-mutations", &["--shards", "2", "--set", "controller.quota.window.num=2"]);
+    let [wire, second, third] = &mut [(); 3].map(|()| Wire::connect(server.address()));
+    set_quota(wire, "user", Some("ANONYMOUS"), "controller_mutation_rate", 0.1);
+    let create = |wire: &mut Wire, version, name: &str, num_partitions| {
+        let topic = CreatableTopic {
+            name: name.to_owned(),
+            num_partitions,
+            replication_factor: 1,
+            ..CreatableTopic::default()
+        };
+        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
+        let answer: CreateTopicsResponse = wire.ask(version, &request);
+        (ErrorCode(answer.topics[0].error_code), answer.throttle_time_ms)
+    };
+    assert_eq!(create(wire, 7, "a", 5), (ErrorCode::NONE, 0), "who has something left may take more");
+    let (error, told_ms) = create(wire, 7, "b", 1);
+    assert_eq!(error, ErrorCode::THROTTLING_QUOTA_EXCEEDED);
+    assert!((20_000..=48_000).contains(&told_ms), "{told_ms}");
+    let (error, told_ms) = create(second, 5, "c", 3);
+    assert_eq!(error, ErrorCode::NONE);
+    assert!((50_000..=78_000).contains(&told_ms), "{told_ms}");
+    let request =
+        DeleteTopicsRequest { topic_names: vec!["a".to_owned()], timeout_ms: 30_000, ..Default::default() };
+    let answer: DeleteTopicsResponse = third.ask(5, &request);
+    assert_eq!(ErrorCode(answer.responses[0].error_code), ErrorCode::THROTTLING_QUOTA_EXCEEDED);
+}
+
+#[test]
+fn who_takes_too_much_of_a_cores_time_waits_for_a_second_at_most() {
+    let server = Server::start("quotas-time", &["--shards", "2"]);
+    let [wire, other] = &mut [(); 2].map(|()| Wire::connect(server.address()));
+    assert_eq!(ping(wire).throttle_time_ms, 0);
+    set_quota(other, "client-id", None, "request_percentage", 1e-6);
+    let told_ms = ping(wire).throttle_time_ms;
+    assert!((1..=1000).contains(&told_ms), "{told_ms}");
+    assert!(has_to_wait(wire, told_ms));
+}
+
+#[test]
+fn an_address_has_no_more_new_connections_than_it_may() {
+    let server = Server::start("quotas-connections", &SHORT_WINDOW);
+    let wire = &mut Wire::connect(server.address());
+    set_quota(wire, "ip", Some("127.0.0.1"), "connection_creation_rate", 1.0);
+    let connect = || {
+        let asked = Wire::connect(server.address())
+            .try_ask::<_, ApiVersionsResponse>(1, &ApiVersionsRequest::default());
+        asked.is_ok()
+    };
+    assert_eq!([(); 4].map(|()| connect()), [true, true, false, false]);
+    set_quota(wire, "ip", Some("127.0.0.1"), "connection_creation_rate", 1000.0);
+    assert!(connect());
+}

@@ -1,0 +1,218 @@
+//! Listeners with TLS: who gets in, what others are told, and keys that change while everything runs.
+#![allow(clippy::disallowed_methods, reason = "real processes, files and time")]
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use commands::{fails, free_address, run};
+use healthy::Healthy;
+use process::Server;
+
+#[path = "cli/process.rs"]
+mod commands;
+#[path = "server/healthy.rs"]
+mod healthy;
+#[path = "server/process.rs"]
+mod process;
+#[path = "server/wire.rs"]
+mod wire;
+
+/// For what happens in the background. Generous: the machine may have other work.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn key(name: &str) -> String {
+    format!("{}/tests/fixtures/tls/{name}", env!("CARGO_MANIFEST_DIR"))
+}
+
+/// A broker with a listener of each kind.
+struct Encrypted {
+    server: Server,
+    address: String,
+}
+
+impl Encrypted {
+    fn start(name: &str, settings: &[(&str, &str)]) -> Self {
+        let mut server = Server::start(name, &[]);
+        server.stop();
+        let address = free_address();
+        let listeners = format!("listeners=PLAINTEXT://{},SSL://{address}", server.address());
+        let settings = settings.iter().map(|(name, value)| format!("{name}={value}"));
+        let settings: Vec<String> = settings.chain([listeners]).collect();
+        let arguments: Vec<&str> = settings.iter().flat_map(|it| ["--set", it.as_str()]).collect();
+        server.set_arguments(&arguments);
+        server.start_again();
+        Self { server, address }
+    }
+
+    fn command(&self, arguments: &[&str], properties: &Path, input: &str) -> commands::Done {
+        let properties = properties.to_str().expect("a path of ours");
+        let whole = [arguments, &["-b", &self.address, "--timeout", "5", "--command-config", properties]];
+        run(&whole.concat(), input.as_bytes())
+    }
+
+    fn socket(&self) -> TcpStream {
+        let socket = TcpStream::connect(&self.address).expect("it listens");
+        socket.set_read_timeout(Some(PATIENCE)).expect("a socket of ours");
+        socket
+    }
+
+    fn address(&self) -> SocketAddr {
+        self.server.address()
+    }
+}
+
+/// A client's file.
+fn properties(server: &Server, name: &str, settings: &[(&str, &str)]) -> PathBuf {
+    let path = server.data().with_file_name(name);
+    let lines: String = settings.iter().map(|(name, value)| format!("{name}={value}\n")).collect();
+    fs::write(&path, format!("security.protocol=SSL\n{lines}")).expect("a file of ours");
+    path
+}
+
+#[test]
+fn who_shows_a_trusted_certificate_is_served_and_nobody_else() {
+    let broker = Encrypted::start(
+        "tls",
+        &[
+            ("ssl.keystore.location", &key("server.p12")),
+            ("ssl.keystore.password", "changeit"),
+            ("ssl.truststore.location", &key("ca.pem")),
+            ("ssl.client.auth", "required"),
+        ],
+    );
+    let trust = ("ssl.truststore.location", key("trust.p12"));
+    let file = |name: &str, certificate: Option<&str>, trust: &(&str, String)| {
+        let mut settings = vec![(trust.0, trust.1.as_str()), ("ssl.truststore.password", "changeit")];
+        settings.extend(certificate.map(|certificate| ("ssl.keystore.location", certificate)));
+        properties(&broker.server, name, &settings)
+    };
+    let alice = file("alice", Some(&key("alice.pem")), &trust);
+    let record = "x".repeat(100_000);
+    let done = broker.command(&["produce", "t"], &alice, &record);
+    assert_eq!(done.code, 0, "{done:?}");
+    assert_eq!(broker.command(&["consume", "t", "-e"], &alice, "").out, record + "\n");
+
+    let list = ["topic", "list"];
+    fails(&broker.command(&list, &file("nobody", None, &trust), ""), 4, "CertificateRequired");
+    let stranger = file("stranger", Some(&key("stranger.pem")), &trust);
+    fails(&broker.command(&list, &stranger, ""), 4, "fatal alert");
+    let suspicious = ("ssl.truststore.location", key("stranger.pem"));
+    fails(
+        &broker.command(&list, &file("suspicious", Some(&key("alice.pem")), &suspicious), ""),
+        4,
+        "invalid peer certificate",
+    );
+}
+
+#[test]
+fn keys_are_read_anew_and_broken_ones_change_nothing() {
+    let place = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("keys-{}.pem", std::process::id()));
+    let put = |name: &str| fs::copy(key(name), &place).expect("a file of ours");
+    put("server_encrypted.pem");
+    let location = place.to_str().expect("a path of ours");
+    let broker =
+        Encrypted::start("tls-keys", &[("ssl.keystore.location", location), ("ssl.key.password", "geheim")]);
+    let trust = |name: &str| properties(&broker.server, name, &[("ssl.truststore.location", &key(name))]);
+    let (ca, stranger) = (trust("ca.pem"), trust("stranger.pem"));
+    let is_served = |properties: &Path| broker.command(&["topic", "list"], properties, "").code == 0;
+    let until = |what: &dyn Fn() -> bool| {
+        let began = Instant::now();
+        while !what() {
+            assert!(began.elapsed() < PATIENCE, "new keys are not used");
+            thread::sleep(Duration::from_millis(200));
+        }
+    };
+    assert!(is_served(&ca) && !is_served(&stranger));
+    fs::write(&place, "no key at all").expect("a file of ours");
+    thread::sleep(Duration::from_secs(7));
+    assert!(is_served(&ca), "the old key stays");
+    // Whoever trusts a certificate needs nobody who vouches for it, and its name is not this host's.
+    put("stranger.pem");
+    let careless = properties(
+        &broker.server,
+        "careless",
+        &[("ssl.truststore.location", &key("stranger.pem")), ("ssl.endpoint.identification.algorithm", "")],
+    );
+    until(&|| is_served(&careless));
+    assert!(!is_served(&stranger), "it is another host's");
+    let bootstrap = broker.server.bootstrap();
+    let other = format!("listener.name.ssl.ssl.keystore.location={}", key("server.pem"));
+    let set = run(&["config", "set", "broker", "1", &other, "-b", &bootstrap], b"");
+    assert_eq!(set.code, 0, "{set:?}");
+    until(&|| is_served(&ca));
+    fs::remove_file(&place).expect("a file of ours");
+}
+
+#[test]
+fn what_is_no_handshake_ends_and_holds_nobody_up() {
+    let broker = Encrypted::start("tls-noise", &[("ssl.keystore.location", &key("server.pem"))]);
+    let healthy = Healthy::start(broker.address());
+    let hello = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3];
+    let half: Vec<TcpStream> = (0..200)
+        .map(|_| {
+            let mut socket = broker.socket();
+            socket.write_all(&hello).expect("it is listened to");
+            socket
+        })
+        .collect();
+    for noise in [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0, 0, 0, 9, 0, 18, 0, 0, 0, 0, 0, 1, 0], &[0x16; 70_000]]
+    {
+        let mut socket = broker.socket();
+        // It may be gone before all of it is said.
+        let _ = socket.write_all(noise);
+        let mut said = Vec::new();
+        let _ = socket.read_to_end(&mut said);
+        assert!(said.len() < 10, "an alert at most, and an end");
+    }
+    let plain = TcpStream::connect(broker.address()).expect("it listens");
+    plain.set_read_timeout(Some(PATIENCE)).expect("a socket of ours");
+    (&plain).write_all(&hello).expect("it is listened to");
+    assert_eq!((&plain).read(&mut [0; 9]).unwrap_or(0), 0, "a listener without TLS ends it");
+    let waited = healthy.stop(Duration::from_secs(5));
+    assert!(waited.mean < Duration::from_secs(1), "{waited:?}");
+    drop(half);
+}
+
+/// A client need not wait for an answer between the end of the handshake and its first requests.
+#[test]
+#[allow(deprecated, reason = "the provider that the broker has, too")]
+fn what_comes_with_the_end_of_the_handshake_is_answered() {
+    const REQUESTS: usize = 3000;
+    let broker = Encrypted::start("tls-early", &[("ssl.keystore.location", &key("server.pem"))]);
+    let mut roots = rustls::RootCertStore::empty();
+    let pem = fs::read_to_string(key("ca.pem")).expect("a file in the source tree");
+    let body: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
+    let der = base64::Engine::decode(&base64::engine::general_purpose::STANDARD, body).expect("base64");
+    roots.add(der.into()).expect("a certificate");
+    let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let name = "localhost".try_into().expect("a name");
+    let mut session = rustls::ClientConnection::new(config.into(), name).expect("a session");
+    let mut socket = broker.socket();
+    // ApiVersions 0, without a client's id.
+    let request = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
+    session.set_buffer_limit(None);
+    session.writer().write_all(&request.repeat(REQUESTS)).expect("a buffer without a limit");
+    let mut all = Vec::new();
+    while session.is_handshaking() {
+        session.write_tls(&mut socket).expect("it is listened to");
+        session.read_tls(&mut socket).expect("it answers");
+        session.process_new_packets().expect("a handshake");
+    }
+    while session.wants_write() {
+        session.write_tls(&mut all).expect("a buffer");
+    }
+    assert!(all.len() > request.len() * REQUESTS);
+    socket.write_all(&all).expect("it is listened to");
+    let mut stream = rustls::Stream::new(&mut session, &mut socket);
+    for _ in 0..REQUESTS {
+        let mut length = [0; 4];
+        stream.read_exact(&mut length).expect("an answer");
+        let mut answer = vec![0; u32::from_be_bytes(length) as usize];
+        stream.read_exact(&mut answer).expect("an answer");
+        assert_eq!(answer[..4], [0, 0, 0, 7]);
+    }
+}

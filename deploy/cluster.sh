@@ -1,0 +1,75 @@
+#!/usr/bin/env bash
+# Three Millstream brokers on this machine, with a controller of Apache Kafka: a cluster to try things on. Ctrl-C ends it; started again, it goes on.
+#
+#   deploy/cluster.sh [DIR [BROKERS]]      ./millstream-cluster and 3 if not said
+#
+# Brokers listen on 127.0.0.1:19092, 29092, 39092 and so on, the controller on 19093. Needs Java 17 and Apache Kafka 4.0 or newer: KAFKA_HOME names the folder
+# it was unpacked to; without it the jars are fetched by Maven. MILLSTREAM_BIN is the broker if not the release build of this checkout.
+set -euo pipefail
+root=$(cd "$(dirname "$0")/.." && pwd)
+dir=${1:-millstream-cluster} brokers=${2:-3}
+mkdir -p "$dir" && dir=$(cd "$dir" && pwd)
+if [ -n "${KAFKA_HOME:-}" ]; then jars=$KAFKA_HOME/libs; else jars=$("$root/broker/tests/interop/kafka.sh" jars); fi
+if [ -z "${MILLSTREAM_BIN:-}" ]; then
+  (cd "$root" && cargo build --release --locked -p broker)
+  MILLSTREAM_BIN=${CARGO_TARGET_DIR:-$root/target}/release/millstream
+fi
+millstream=$MILLSTREAM_BIN
+unset MILLSTREAM_BIN
+replicas=$((brokers < 3 ? brokers : 3))
+
+kafka() { java -Xmx256m -XX:+UseSerialGC -cp "$jars/*" "$@"; }
+
+# properties NODE ROLE LISTENER
+properties() {
+  cat << PROPERTIES
+node.id=$1
+process.roles=$2
+listeners=$3
+controller.quorum.bootstrap.servers=127.0.0.1:19093
+controller.listener.names=CONTROLLER
+listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
+log.dirs=$dir/$1
+default.replication.factor=$replicas
+min.insync.replicas=$((replicas > 1 ? replicas - 1 : 1))
+offsets.topic.replication.factor=$replicas
+transaction.state.log.replication.factor=$replicas
+transaction.state.log.min.isr=$((replicas > 1 ? replicas - 1 : 1))
+PROPERTIES
+}
+
+pids=()
+end() {
+  trap - EXIT INT TERM
+  # Brokers first: they hand over what they lead.
+  [ ${#pids[@]} -lt 2 ] || kill "${pids[@]:1}" 2> /dev/null || true
+  [ ${#pids[@]} -lt 2 ] || wait "${pids[@]:1}" 2> /dev/null || true
+  [ ${#pids[@]} = 0 ] || kill "${pids[0]}" 2> /dev/null || true
+  wait || true
+}
+trap end EXIT INT TERM
+
+properties 100 controller CONTROLLER://127.0.0.1:19093 > "$dir/100.properties"
+if [ ! -f "$dir/100/meta.properties" ]; then
+  kafka kafka.tools.StorageTool format --standalone -t "$(kafka kafka.tools.StorageTool random-uuid)" -c "$dir/100.properties" > "$dir/100.log" 2>&1 ||
+    { tail -5 "$dir/100.log" >&2; exit 1; }
+fi
+cluster=$(sed -n 's/^cluster.id=//p' "$dir/100/meta.properties")
+kafka kafka.Kafka "$dir/100.properties" >> "$dir/100.log" 2>&1 < /dev/null &
+pids+=($!)
+for node in $(seq "$brokers"); do
+  properties "$node" broker "PLAINTEXT://127.0.0.1:${node}9092" > "$dir/$node.properties"
+  "$millstream" start --config "$dir/$node.properties" --set "cluster_id=$cluster" > "$dir/$node.log" 2>&1 < /dev/null &
+  pids+=($!)
+done
+for node in $(seq "$brokers"); do
+  until grep -q '^  listening' "$dir/$node.log"; do
+    kill -0 "${pids[$node]}" 2> /dev/null || { tail -5 "$dir/$node.log" >&2; exit 1; }
+    sleep 0.1
+  done
+done
+echo "$brokers brokers are there, at 127.0.0.1:$(seq -s 9092,127.0.0.1: "$brokers")9092. Their logs and data are in $dir."
+echo "Try:  millstream topic create orders --partitions 6 --bootstrap 127.0.0.1:19092 && millstream cluster status --bootstrap 127.0.0.1:19092"
+wait -n "${pids[@]}" || true
+echo "a node has ended: see $dir/*.log" >&2
+exit 1
