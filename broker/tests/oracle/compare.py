@@ -35,9 +35,12 @@ class Broker:
         wire.request("Metadata", 1, {"Topics": []})
         answer = wire.answer("Metadata", 1)
         wire.close()
-        if isinstance(answer, str):
+        # A listener that asks who comes tells strangers nothing.
+        self.node_id = None
+        if isinstance(answer, str) and "SASL_" not in os.environ.get("SETTINGS", ""):
             raise SystemExit(f"{address}: Metadata v1: {answer}")
-        self.node_id = answer["Brokers"][0]["NodeId"]
+        if not isinstance(answer, str):
+            self.node_id = answer["Brokers"][0]["NodeId"]
 
 
 class Difference:
@@ -163,6 +166,9 @@ def main():
     stamp = format(int(time.time()) & 0xFFFFFF, "x")
     settings = os.environ.get("SETTINGS", "")
     chosen = [(name, function) for name, function, needed in cases(patterns) if needed == settings]
+    if oracle.address == broker.address:
+        # What was filled is there once.
+        chosen = [(name, function) for name, function in chosen if not hasattr(function, "changes_what_was_filled")]
     for number, (name, function) in enumerate(chosen):
         prefix, started = f"o{stamp}-{number}-", time.monotonic()
         theirs, ours = run_both(function, (oracle, broker), prefix, bool(settings))

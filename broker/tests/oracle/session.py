@@ -19,7 +19,7 @@ OF_THIS_RUN = {"log.dir", "log.dirs", "metadata.log.dir", "listeners", "advertis
                "controller.listener.names", "controller.quorum.bootstrap.servers", "group.initial.rebalance.delay.ms", "group.consumer.assignment.interval.ms", "offsets.topic.replication.factor",
                "transaction.state.log.replication.factor", "transaction.state.log.min.isr", "share.coordinator.state.topic.replication.factor", "share.coordinator.state.topic.min.isr"}
 # Sets of texts, which Kafka tells in no order.
-SETS = {"SubscribedTopicNames"}
+SETS = {"SubscribedTopicNames", "Mechanisms"}
 # Lists that mean the same in any order, and what orders them here.
 ORDERED_BY = ("GroupId", "MemberId", "TopicName", "Topic", "Name", "ResourceName", "TopicId", "ApiKey", "Partition", "PartitionIndex", "Index", "NodeId", "BrokerId",
               "User", "Mechanism", "EntityType", "Entity", "Key", "Feature", "PartitionId", "ProducerId")
@@ -63,8 +63,8 @@ class Session:
             self.main = self.connect()
         return self.main
 
-    def connect(self, patience=10.0):
-        wire = Wire(self.broker.address, self.broker.schemas, patience)
+    def connect(self, patience=10.0, source=None):
+        wire = Wire(self.broker.address, self.broker.schemas, patience, source)
         self.open.append(wire)
         return wire
 

@@ -6,10 +6,10 @@ CLOSED, SILENT = "(the connection is closed)", "(no answer)"
 
 
 class Wire:
-    def __init__(self, address, schemas, patience=10.0):
+    def __init__(self, address, schemas, patience=10.0, source=None):
         host, port = address.rsplit(":", 1)
         self.schemas, self.correlation = schemas, 0
-        self.socket = socket.create_connection((host, int(port)), 5)
+        self.socket = socket.create_connection((host, int(port)), 5, source and (source, 0))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.socket.settimeout(patience)
 

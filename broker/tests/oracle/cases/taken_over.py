@@ -1,11 +1,14 @@
 """A log that Apache Kafka wrote, with transactions that ended well, badly and not at all, read from it and from whoever took its data over."""
+import struct
 import time
 
-from batches import batch, idempotent, view
+from batches import batch, idempotent, records, view
+from cases.transaction_scripts import _read, _Script
+from cases.transactions import _settled
 from session import fetch_body, produce_body
 
 # `fill`: Kafka is filled by this file first, and the broker gets a copy of what it left.
-SETTINGS = "fill=taken_over offsets.topic.num.partitions=1"
+SETTINGS = "fill=taken_over offsets.topic.num.partitions=1 transaction.state.log.num.partitions=1"
 TOPIC = "payments"
 BOTH = ((0, "all records"), (1, "committed records"))
 
@@ -28,6 +31,21 @@ def _fill(b):
         one.write()
         b.fill(TOPIC, batch())
         one.end(commits)
+    for asked, _ in _read("exhausted"):
+        if asked[0] == "epoch":
+            _reach(b, asked[1], int(asked[2]))
+
+
+def _reach(b, name, epoch):
+    """As if so many producers had had the transactional id. Whoever reads the log next takes it so."""
+    now = int(time.time() * 1000)
+    key = struct.pack(">hh", 0, len(name)) + name.encode()
+    value = struct.pack(">hqhibiqq", 0, _Producer(b, name).id, epoch, 60000, 0, -1, now, -1)
+    body = produce_body("__transaction_state", batch(records((key, value)), base_timestamp=now))
+    # Nobody else may write there.
+    b.wire().request("Produce", 8, body, client="__admin_client")
+    answer = b.wire().answer("Produce", 8)
+    assert not answer["Responses"][0]["PartitionResponses"][0]["ErrorCode"], answer
 
 
 class _Producer:
@@ -79,9 +97,35 @@ def offsets(b):
             b.ask("ListOffsets", 9, {"ReplicaId": -1, "IsolationLevel": level, "Topics": [{"Name": TOPIC, "Partitions": asked}]}, f"{note} at {timestamp}", pick=_without_epochs)
 
 
-def _end(b):
+def exhausted(b):
+    """Epochs are used up."""
+    _Script(b, "exhausted", is_kept=True).run()
+
+
+def producers(b):
+    """They go on where Kafka left them."""
+    for name, commits in (("one", True), ("one", False), ("other", False), ("never", True), ("never", True), ("never", False)):
+        b.until(lambda: b.quietly("FindCoordinator", 3, {"Key": name, "KeyType": 1})["ErrorCode"] == 0)
+        found = {}
+
+        def described():
+            found.update(b.quietly("DescribeTransactions", 0, {"TransactionalIds": [name]})["TransactionStates"][0])
+            return not found["TransactionState"].startswith("Prepare")
+        b.until(described)
+        b.record(f"described, {name}", "", found)
+        me = {"TransactionalId": name, "ProducerId": found["ProducerId"], "ProducerEpoch": found["ProducerEpoch"]}
+        _settled(b, "EndTxn", 3, {**me, "Committed": commits}, f"{name}, {'commit' if commits else 'abort'}")
+    b.until(lambda: _end(b, 1) == _end(b))
+    for at in range(_end(b)):
+        b.ask("Fetch", 11, fetch_body(TOPIC, at, IsolationLevel=1, PartitionMaxBytes=1), f"in the end, from {at}", pick=_needed)
+
+
+exhausted.changes_what_was_filled = producers.changes_what_was_filled = True
+
+
+def _end(b, level=0):
     asked = [{"PartitionIndex": 0, "Timestamp": -1}]
-    return b.quietly("ListOffsets", 5, {"ReplicaId": -1, "Topics": [{"Name": TOPIC, "Partitions": asked}]})["Topics"][0]["Partitions"][0]["Offset"]
+    return b.quietly("ListOffsets", 5, {"ReplicaId": -1, "IsolationLevel": level, "Topics": [{"Name": TOPIC, "Partitions": asked}]})["Topics"][0]["Partitions"][0]["Offset"]
 
 
 def _needed(answer):

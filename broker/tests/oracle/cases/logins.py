@@ -1,0 +1,167 @@
+"""Who comes: the handshake, PLAIN and SCRAM in and out of order, logging in again, and delegation tokens. The listener asks everybody."""
+import base64
+import hashlib
+import hmac
+import struct
+import time
+
+# Words hold no spaces; Java takes comments for them.
+_PLAIN = 'org.apache.kafka.common.security.plain.PlainLoginModule/**/required/**/username="admin"/**/password="a"/**/user_admin="a"/**/user_alice="x"/**/user_bob="y";'
+SETTINGS = " ".join((
+    "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:SASL_PLAINTEXT", "inter.broker.listener.name=PLAINTEXT", "sasl.mechanism.inter.broker.protocol=PLAIN",
+    "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", f"listener.name.plaintext.plain.sasl.jaas.config={_PLAIN}",
+    "listener.name.plaintext.scram-sha-256.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule/**/required;",
+    "listener.name.plaintext.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule/**/required;",
+    "delegation.token.secret.key=secret"))
+
+
+def _shake(b, wire, mechanism, version=1, note=""):
+    return b.ask("SaslHandshake", version, {"Mechanism": mechanism}, f"{mechanism} {note}".strip(), wire=wire)
+
+
+def _say(b, wire, message, note, version=2, pick=None):
+    return b.ask("SaslAuthenticate", version, {"AuthBytes": message}, note, wire=wire, pick=pick)
+
+
+def _logged_in(b, user="alice", password="x"):
+    """Without a word to the comparison."""
+    wire = b.connect(5)
+    for name, version, body in (("SaslHandshake", 1, {"Mechanism": "PLAIN"}), ("SaslAuthenticate", 2, {"AuthBytes": f"\0{user}\0{password}".encode()})):
+        wire.request(name, version, body)
+        answer = wire.answer(name, version)
+        if isinstance(answer, str) or answer["ErrorCode"]:
+            raise RuntimeError(f"{user}: {answer}")
+    return wire
+
+
+def handshake(b):
+    for version in (0, 1):
+        _shake(b, b.connect(3), "PLAIN", version)
+    for mechanism in ("GSSAPI", "plain", "", "OTHER"):
+        wire = b.connect(3)
+        _shake(b, wire, mechanism)
+        _shake(b, wire, "PLAIN", note="after it")
+    wire = b.connect(3)
+    b.ask("ApiVersions", 0, {}, "first", wire=wire, pick=lambda answer: answer["ErrorCode"])
+    _shake(b, wire, "PLAIN", note="after versions")
+    b.ask("Metadata", 1, {"Topics": []}, "before the handshake", wire=b.connect(3))
+
+
+def plain(b):
+    b.words_count = True
+    for note, message in (("right", b"\0alice\0x"), ("right, for itself", b"alice\0alice\0x"), ("for another", b"bob\0alice\0x"), ("wrong password", b"\0alice\0y"), ("unknown user", b"\0eve\0x"),
+                          ("no password", b"\0alice\0"), ("no user", b"\0\0x"), ("too short", b"\0alice"), ("too long", b"\0alice\0x\0"), ("nothing", b"")):
+        for version in (0, 2):
+            wire = b.connect(3)
+            _shake(b, wire, "PLAIN")
+            _say(b, wire, message, note, version)
+            b.ask("Metadata", 1, {"Topics": []}, f"after {note}", wire=wire, pick=lambda answer: "served")
+
+
+def without_requests(b):
+    for note, message in (("right", b"\0alice\0x"), ("wrong", b"\0alice\0y")):
+        wire = b.connect(3)
+        _shake(b, wire, "PLAIN", 0)
+        wire.send_frame(message)
+        length = wire.receive()
+        b.record(f"a bare message, {note}", message.hex(), length if isinstance(length, str) else "an answer") if note == "wrong" else None
+        b.ask("Metadata", 1, {"Topics": []}, f"after it, {note}", wire=wire, pick=lambda answer: "served") if note == "right" else None
+
+
+def again(b):
+    b.words_count = True
+    wire = _logged_in(b)
+    _say(b, wire, b"\0alice\0x", "after the login")
+    _shake(b, wire, "PLAIN", note="again")
+    _say(b, wire, b"\0alice\0x", "again")
+    _shake(b, wire, "PLAIN", note="too soon")
+    time.sleep(1.1)
+    _shake(b, wire, "PLAIN", note="in time")
+    _say(b, wire, b"\0bob\0y", "somebody else")
+    wire = _logged_in(b)
+    _shake(b, wire, "SCRAM-SHA-256", note="another way")
+    _say(b, wire, b"n,,n=alice,r=x", "another way")
+
+
+def _scram(b, wire, kind, user, password, note, extension="", nonce=lambda it: it, proof=lambda it: it):
+    """The server's first message is random: only its shape counts."""
+    _shake(b, wire, f"SCRAM-SHA-{kind[3:]}", note=note)
+    digest = getattr(hashlib, kind)
+    keyed = lambda key, text: hmac.new(key, text, digest).digest()
+    first = f"n={user},r=oracle{extension}"
+    shape = lambda answer: {**answer, "AuthBytes": [part[:2] for part in answer["AuthBytes"].decode().split(",")], "SessionLifetimeMs": round(answer["SessionLifetimeMs"] / 60_000)}
+    answer = _say(b, wire, f"n,,{first}".encode(), f"{note}: first", pick=shape)
+    if isinstance(answer, str) or answer["ErrorCode"]:
+        return
+    challenge = answer["AuthBytes"].decode()
+    said = dict(part.split("=", 1) for part in challenge.split(","))
+    salted = hashlib.pbkdf2_hmac(kind, password.encode(), base64.b64decode(said["s"]), int(said["i"]))
+    key = keyed(salted, b"Client Key")
+    last = f"c=biws,r={nonce(said['r'])}"
+    signature = keyed(digest(key).digest(), f"{first},{challenge},{last}".encode())
+    signed = base64.b64encode(proof(bytes(one ^ other for one, other in zip(key, signature)))).decode()
+    _say(b, wire, f"{last},p={signed}".encode(), f"{note}: last", pick=shape)
+
+
+def _add_user(b, wire, name, mechanism, password):
+    salt = b"some salt"
+    salted = hashlib.pbkdf2_hmac({1: "sha256", 2: "sha512"}[mechanism], password.encode(), salt, 4096)
+    upsertion = {"Name": name, "Mechanism": mechanism, "Iterations": 4096, "Salt": salt, "SaltedPassword": salted}
+    b.ask("AlterUserScramCredentials", 0, {"Deletions": [], "Upsertions": [upsertion]}, f"{mechanism}", wire=wire, pick=lambda answer: [it["ErrorCode"] for it in answer["Results"]])
+    # Kafka acts on it a moment later.
+    time.sleep(0.5)
+
+
+def scram(b):
+    b.words_count = True
+    admin = _logged_in(b, "admin", "a")
+    name = b.name("carol")
+    for mechanism, kind in ((1, "sha256"), (2, "sha512")):
+        _add_user(b, admin, name, mechanism, "pass")
+        _scram(b, b.connect(3), kind, name, "pass", "right")
+        _scram(b, b.connect(3), kind, name, "word", "wrong")
+        _scram(b, b.connect(3), kind, name, "pass", "an extension", ",some=thing")
+        _scram(b, b.connect(3), kind, name, "pass", "another nonce", nonce=lambda it: "other")
+        _scram(b, b.connect(3), kind, name, "pass", "a short proof", proof=lambda it: it[:-1])
+    for note, message in (("nothing", b""), ("a channel", b"y,,n=a,r=x"), ("no nonce", b"n,,n=a"), ("for another", f"n,a=bob,n={name},r=x".encode())):
+        wire = b.connect(3)
+        _shake(b, wire, "SCRAM-SHA-256", note=note)
+        _say(b, wire, message, note)
+
+
+def tokens(b):
+    alice, bob = _logged_in(b), _logged_in(b, "bob", "y")
+    known = {}
+
+    def plainly(answer):
+        """What is random, and when, has a name."""
+        return {**answer, "TokenId": bool(answer["TokenId"]), "Hmac": len(answer["Hmac"]),
+                **{key: round((answer[key] - answer["IssueTimestampMs"]) / 1000) for key in ("ExpiryTimestampMs", "MaxTimestampMs")}, "IssueTimestampMs": answer["IssueTimestampMs"] > 0}
+
+    for version in (1, 2, 3):
+        body = {"Renewers": [{"PrincipalType": "User", "PrincipalName": "bob"}], "MaxLifetimeMs": -1}
+        known[version] = b.ask("CreateDelegationToken", version, body, wire=alice, pick=plainly)
+    b.ask("CreateDelegationToken", 2, {"Renewers": [], "MaxLifetimeMs": 5000}, "for a moment", wire=alice, pick=plainly)
+    b.ask("CreateDelegationToken", 2, {"Renewers": [{"PrincipalType": "Group", "PrincipalName": "x"}], "MaxLifetimeMs": -1}, "for a group", wire=alice, pick=lambda answer: answer["ErrorCode"])
+    time.sleep(0.5)
+    code = lambda answer: answer["ErrorCode"]
+    for version in (1, 2):
+        token = known[version]["Hmac"]
+        for note, wire in (("its owner", alice), ("who may renew it", bob)):
+            b.ask("RenewDelegationToken", version, {"Hmac": token, "RenewPeriodMs": 60000}, note, wire=wire, pick=code)
+        b.ask("ExpireDelegationToken", version, {"Hmac": token, "ExpiryTimePeriodMs": 30000}, "later", wire=alice, pick=code)
+        b.ask("ExpireDelegationToken", version, {"Hmac": token, "ExpiryTimePeriodMs": -1}, "now", wire=alice, pick=code)
+        time.sleep(0.5)
+        b.ask("ExpireDelegationToken", version, {"Hmac": token, "ExpiryTimePeriodMs": -1}, "twice", wire=alice, pick=code)
+        b.ask("RenewDelegationToken", version, {"Hmac": b"other", "RenewPeriodMs": -1}, "unknown", wire=alice, pick=code)
+    left = known[3]
+    mine = lambda answer: [answer["ErrorCode"], [it["PrincipalName"] for it in answer["Tokens"] if it["Hmac"] == left["Hmac"]]]
+    for version in (1, 2, 3):
+        for note, owners in (("all", None), ("nobody's", []), ("alice's", [{"PrincipalType": "User", "PrincipalName": "alice"}]), ("eve's", [{"PrincipalType": "User", "PrincipalName": "eve"}])):
+            b.ask("DescribeDelegationToken", version, {"Owners": owners}, note, wire=alice, pick=mine)
+    password = base64.b64encode(left["Hmac"]).decode()
+    for kind in ("sha256", "sha512"):
+        _scram(b, b.connect(3), kind, left["TokenId"], password, "a token", ",tokenauth=true")
+    wire = b.connect(3)
+    _scram(b, wire, "sha256", left["TokenId"], password, "a token for a token", ",tokenauth=true")
+    b.ask("CreateDelegationToken", 2, {"Renewers": [], "MaxLifetimeMs": -1}, "by a token", wire=wire, pick=code)
