@@ -60,9 +60,9 @@ class Broker:
 class Writer(threading.Thread):
     """Numbers records per partition and remembers which were acknowledged, and where."""
 
-    def __init__(self, address, topic):
+    def __init__(self, address, topic, pause=0.004):
         super().__init__(daemon=True)
-        self.topic, self.stopping, self.failed = topic, False, []
+        self.topic, self.pause, self.stopping, self.failed = topic, pause, False, []
         self.acknowledged = [{} for _ in range(PARTITIONS)]
         self.sent = [0] * PARTITIONS
         self.producer = Producer({"bootstrap.servers": address, "enable.idempotence": True, "linger.ms": 2, "message.timeout.ms": 300_000,
@@ -80,7 +80,7 @@ class Writer(threading.Thread):
             self.producer.poll(0)
             # Some thousands a second: enough to be caught in the middle of something, little enough to be read back each round.
             if random.random() < 0.05:
-                time.sleep(0.004)
+                time.sleep(self.pause)
 
     def done(self, error, message, at):
         if error:

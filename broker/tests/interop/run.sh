@@ -2,8 +2,8 @@
 # Real clients against a broker.   run.sh [suite ...]     the suites are listed below; groups-* are consumer groups
 #
 # BOOTSTRAP      a running broker to test; otherwise MILLSTREAM_BIN is started. With neither, Apache Kafka is: that proves the suites.
-#                kill-nine, exactly-once, chaos, swap and dump-log start their own broker, so they need MILLSTREAM_BIN (or prove themselves on Kafka), and so do machine and telemetry.
-# ROUNDS         how often kill-nine, exactly-once and chaos kill the broker
+#                kill-nine, exactly-once, transform, chaos, swap, cluster, secure and dump-log start their own broker, so they need MILLSTREAM_BIN (or prove themselves on Kafka), and so do machine, telemetry and kerberos.
+# ROUNDS         how often kill-nine, exactly-once, transform and chaos kill brokers; how much happens to those of cluster
 # SEED           what they choose by
 # REQUIRE=1      a suite whose client cannot be had here is a failure, not skipped
 # INTEROP_CACHE  where clients are kept between runs (target/interop); everything is pinned and comes from the languages' own registries
@@ -19,14 +19,14 @@ pid=
 suites=("$@")
 [ $# -gt 0 ] || suites=(kcat confluent kafka-python aiokafka kafkajs java franz-go tools
   groups-java groups-confluent groups-kafka-python groups-aiokafka groups-kafkajs groups-franz-go groups-kcat groups-tools
-  streams transactions connect telemetry exactly-once kill-nine chaos swap machine dump-log)
+  streams transactions connect telemetry kerberos exactly-once transform kill-nine chaos swap cluster machine secure dump-log)
 
 # Nobody waits for groups to form, and members of the new protocol are soon missed.
 quick=(group.initial.rebalance.delay.ms=0 group.consumer.{min.,}heartbeat.interval.ms=500 group.consumer.min.session.timeout.ms=6000 group.consumer.session.timeout.ms=10000 group.consumer.regex.refresh.interval.ms=10000)
-[[ " ${suites[*]} " =~ " "(groups-|streams|transactions|connect|chaos|exactly-once) ]] || quick=()
+[[ " ${suites[*]} " =~ " "(groups-|streams|transactions|connect|chaos|exactly-once|transform) ]] || quick=()
 
 start() {
-  if [ -n "${MILLSTREAM_BIN:-}" ]; then "$here/broker.sh" start "$1" "$2" "${quick[@]}"; else "$here/kafka.sh" start "$1" "$2" "${quick[@]}"; fi
+  if [ -n "${MILLSTREAM_BIN:-}" ]; then "$here/broker.sh" start "$@" "${quick[@]}"; else "$here/kafka.sh" start "$@" "${quick[@]}"; fi
 }
 
 stop() {
@@ -50,6 +50,13 @@ has_kcat() {
   command -v kcat > /dev/null && return
   [ "$(id -u)" = 0 ] && command -v apt-get > /dev/null || { echo "kcat is not installed and only root may install it"; return 1; }
   { apt-get update -q && apt-get install -y -q --no-install-recommends kcat; } > "$scratch/apt" 2>&1 || { tail -3 "$scratch/apt"; return 1; }
+}
+
+has_kerberos() {
+  has_kcat || return 1
+  command -v krb5kdc > /dev/null && command -v kadmin.local > /dev/null && command -v kinit > /dev/null && ls /usr/lib/*/sasl2/libgssapiv2.so > /dev/null 2>&1 && return
+  [ "$(id -u)" = 0 ] && command -v apt-get > /dev/null || { echo "Kerberos is not installed and only root may install it"; return 1; }
+  { apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit; } > "$scratch/apt" 2>&1 || { tail -3 "$scratch/apt"; return 1; }
 }
 
 has_python() {
@@ -86,6 +93,7 @@ has_class() { has_java && { "$here/kafka.sh" classes "$1" > "$scratch/javac" 2>&
 needs() {
   case $1 in
     kcat) has_kcat ;;
+    kerberos) has_kerberos ;;
     groups-kcat) has_kcat && has_java ;;
     confluent | kafka-python | aiokafka | groups-confluent | groups-kafka-python | groups-aiokafka) has_python ;;
     kafkajs) has_node ;;
@@ -98,9 +106,11 @@ needs() {
     streams) has_class Streams ;;
     transactions) has_class Transactions ;;
     exactly-once) has_class ExactlyOnce ;;
+    transform) has_class Transform && has_go && has_python ;;
     connect | telemetry) has_java && has_python ;;
     kill-nine | chaos | machine) has_python ;;
-    swap) has_python && has_java ;;
+    swap | cluster) has_python && has_java ;;
+    secure) has_kcat && has_python && has_node && has_go && has_java ;;
   esac
 }
 
@@ -179,6 +189,16 @@ exactly_once() {
   return $status
 }
 
+# Three clients copy in transactions, and the broker is killed under all of them.
+transform() {
+  local command pid= port
+  port=$("$here/free_port.sh")
+  restarts "$scratch/transform" "$port"
+  MILLSTREAM_ARGS="${MILLSTREAM_ARGS:-} ${quick[*]/#/--set }" limited "$cache/python/bin/python" "$here/transform.py" "$scratch/transform" "$port" "${ROUNDS:-20}" \
+    "java=java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp '$("$here/kafka.sh" classes Transform)' Transform" \
+    "franz-go=$cache/franz-go transform" "kafka-python=$cache/python/bin/python $here/python/transformer.py" -- "${command[@]}"
+}
+
 # On one disk, on two, and on data formatted for an old version, at once: most of it is waiting.
 swap() {
   local command run disks version pids=() status=0 port
@@ -195,6 +215,17 @@ swap() {
   return $status
 }
 
+# With Apache Kafka's controllers: brokers of both makes together, and ours alone, at once. Without a binary to test Kafka's have to do.
+cluster() {
+  local makes pids=() status=0 ours=${MILLSTREAM_BIN:+$here/broker.sh}
+  for makes in kafka,ours,ours ours,ours,ours; do
+    "$cache/python/bin/python" "$here/cluster.py" "$scratch/cluster-${makes//,/-}" "${ROUNDS:-13}" "$here/kafka.sh" "${ours:-$here/kafka.sh}" "$makes" &
+    pids+=($!)
+  done
+  for pid in "${pids[@]}"; do wait "$pid" || status=1; done
+  return $status
+}
+
 # As root in namespaces of its own: what it mounts and starts is gone when it ends, however it ends. A machine that does not allow that, as
 # a container may not, is no failure.
 machine() {
@@ -205,6 +236,41 @@ machine() {
   chmod a+x "$scratch"
   MILLSTREAM_ARGS="${MILLSTREAM_ARGS:-} --set cores=1 --set commit_log_bytes=8388608 --set reserve_bytes=1048576" \
     exec timeout -k 5 "${SUITE_SECONDS:-300}" "${apart[@]}" "$cache/python/bin/python" "$here/machine.py" "$scratch/machine" "$("$here/free_port.sh")" "$here/broker.sh" start
+}
+
+# Everybody has to log in, each client in another way, and then does all that it does elsewhere.
+secure() {
+  local folder=$scratch/secure keys port tls plain pid= status=0 listeners controller= client protocol mechanism at
+  local users='org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="secret" user_eve="secret";'
+  keys=$(cd "$here/../fixtures/tls" && pwd)
+  port=$("$here/free_port.sh") tls=$("$here/free_port.sh") plain=$("$here/free_port.sh")
+  listeners=PLAINTEXT://127.0.0.1:$port,SSL://127.0.0.1:$tls,SASL_SSL://127.0.0.1:$((tls + 1)),SASL_PLAINTEXT://127.0.0.1:$plain
+  [ -n "${MILLSTREAM_BIN:-}" ] || controller=,CONTROLLER://127.0.0.1:$((port + 1))
+  pid=$(start "$folder" "$port" "listeners=$listeners$controller" "advertised.listeners=$listeners$controller" \
+    listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_SSL:SASL_SSL,SASL_PLAINTEXT:SASL_PLAINTEXT \
+    ssl.keystore.type=PEM "ssl.keystore.location=$keys/server.pem" ssl.truststore.type=PEM "ssl.truststore.location=$keys/ca.pem" \
+    ssl.client.auth=requested 'ssl.principal.mapping.rules=RULE:^.*CN=([a-z]*).*$/$1/' sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512 \
+    {listener.name.sasl_ssl,listener.name.sasl_plaintext}.plain.sasl.jaas.config="$users" \
+    authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer 'super.users=User:ANONYMOUS;User:alice') || return 1
+  # Kafka takes one password of a user at a time.
+  while read -r client mechanism; do
+    "$here/kafka.sh" tool org.apache.kafka.tools.ConfigCommand --bootstrap-server "127.0.0.1:$port" --alter --entity-type users --entity-name "$client" \
+      --add-config "$mechanism=[password=secret]" > /dev/null < /dev/null || return 1
+  done <<< $'alice SCRAM-SHA-256\nalice SCRAM-SHA-512\neve SCRAM-SHA-512'
+  limited "$here/secure.sh" "$tls" "$((tls + 1))" "$plain" "$keys" || status=1
+  while read -r client protocol mechanism at; do
+    SECURITY=$protocol MECHANISM=$mechanism LOGIN_NAME=alice PASSWORD=secret CA=$keys/ca.pem CERTIFICATE=$([ $protocol != SSL ] || echo "$keys/alice.pem") \
+      BOOTSTRAP=127.0.0.1:$at run "$client" < /dev/null || status=1
+  done <<CLIENTS
+confluent SASL_SSL SCRAM-SHA-256 $((tls + 1))
+kafka-python SASL_SSL PLAIN $((tls + 1))
+aiokafka SASL_PLAINTEXT SCRAM-SHA-512 $plain
+kafkajs SASL_SSL SCRAM-SHA-512 $((tls + 1))
+franz-go SASL_SSL SCRAM-SHA-256 $((tls + 1))
+java SSL - $tls
+CLIENTS
+  stop
+  return $status
 }
 
 # Groups of a client: its members are started by CLIENT's command.
@@ -239,14 +305,18 @@ run() {
     streams) jvm Streams "$BOOTSTRAP" ;;
     transactions) jvm Transactions "$BOOTSTRAP" ;;
     exactly-once) exactly_once ;;
+    transform) transform ;;
     # The newest version that the file connectors are published with.
     connect) mkdir "$scratch/connect" && limited "$cache/python/bin/python" "$here/python/connect.py" "$BOOTSTRAP" "$(KAFKA_VERSION=4.3.1 "$here/kafka.sh" jars)" "$scratch/connect" ;;
     chaos) chaos ;;
     dump-log) dump_log ;;
     telemetry) telemetry ;;
+    kerberos) if [ -n "${MILLSTREAM_BIN:-}" ]; then limited "$here/kerberos.sh"; else echo "skip kerberos: it looks into our log"; fi ;;
     kill-nine) kill_nine ;;
     swap) swap ;;
+    cluster) cluster ;;
     machine) machine ;;
+    secure) secure ;;
     *) echo "unknown suite: $1"; return 1 ;;
   esac
 }
@@ -282,7 +352,7 @@ for suite in "${suites[@]}"; do
     if [ "${REQUIRE:-}" = 1 ]; then fail "$suite: $why"; else skipped=$((skipped + 1)); echo "skip $suite: $why"; fi
     continue
   fi
-  if [ -z "${BOOTSTRAP:-}" ] && [[ ! $suite =~ ^(dump-log|kill-nine|exactly-once|chaos|swap|machine|telemetry)$ ]]; then
+  if [ -z "${BOOTSTRAP:-}" ] && [[ ! $suite =~ ^(dump-log|kill-nine|exactly-once|transform|chaos|swap|cluster|machine|secure|telemetry|kerberos)$ ]]; then
     port=$("$here/free_port.sh")
     pid=$(start "$scratch/broker" "$port") || { fail "the broker does not start"; break; }
     BOOTSTRAP=127.0.0.1:$port

@@ -1,4 +1,4 @@
-// franz-go.   go run . HOST:PORT     Partitions are assigned here; go run . member name=value ... is a member of a group.
+// franz-go.   go run . HOST:PORT     Partitions are assigned here; go run . member name=value ... is a member of a group; go run . transform HOST:PORT INPUT OUTPUT copies in transactions.
 package main
 
 import (
@@ -41,6 +41,10 @@ func main() {
 			options[name] = value
 		}
 		member(options)
+		return
+	}
+	if os.Args[1] == "transform" {
+		transform(os.Args[2], os.Args[3], os.Args[4])
 		return
 	}
 	address = os.Args[1]
@@ -105,7 +109,7 @@ func same(found, wanted any, what string) {
 }
 
 func open(options ...kgo.Opt) *kgo.Client {
-	base := []kgo.Opt{kgo.SeedBrokers(address), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(1 << 20), kgo.MetadataMinAge(50 * time.Millisecond)}
+	base := append(security(), kgo.SeedBrokers(address), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(1 << 20), kgo.MetadataMinAge(50*time.Millisecond))
 	client, err := kgo.NewClient(append(base, options...)...)
 	must(err)
 	return client

@@ -29,7 +29,7 @@ public class Interop {
     public static void main(String[] args) throws Exception {
         address = args[0];
         prefix = "java-" + ProcessHandle.current().pid() + "-" + START % 100000 + "-";
-        admin = Admin.create(Map.of("bootstrap.servers", address));
+        admin = Admin.create(security(new HashMap<>(Map.of("bootstrap.servers", address))));
         for (String codec : CODECS) check("records of every shape, " + codec, () -> everyShape(codec));
         for (String acks : List.of("1", "0")) check("acks=" + acks, () -> acks(acks));
         check("many small batches, idempotent", Interop::manyBatches);
@@ -49,6 +49,21 @@ public class Interop {
         check("passwords", Interop::passwords);
         admin.close();
         System.exit(failed == 0 ? 0 : 1);
+    }
+
+    /** As python/security.py has it. */
+    static Map<String, Object> security(Map<String, Object> config) {
+        var said = System.getenv();
+        String protocol = said.getOrDefault("SECURITY", "PLAINTEXT"), mechanism = said.getOrDefault("MECHANISM", "");
+        config.put("security.protocol", protocol);
+        if (protocol.endsWith("SSL")) config.putAll(Map.of("ssl.truststore.type", "PEM", "ssl.truststore.location", said.get("CA")));
+        if (!said.getOrDefault("CERTIFICATE", "").isEmpty()) config.putAll(Map.of("ssl.keystore.type", "PEM", "ssl.keystore.location", said.get("CERTIFICATE")));
+        if (protocol.startsWith("SASL")) {
+            String module = mechanism.equals("PLAIN") ? "plain.PlainLoginModule" : "scram.ScramLoginModule";
+            config.putAll(Map.of("sasl.mechanism", mechanism, "sasl.jaas.config", "org.apache.kafka.common.security.%s required username=\"%s\" password=\"%s\";"
+                .formatted(module, said.get("LOGIN_NAME"), said.get("PASSWORD"))));
+        }
+        return config;
     }
 
     static void check(String what, Check check) {
@@ -120,7 +135,7 @@ public class Interop {
     }
 
     static List<RecordMetadata> produce(String topic, List<Rec> records, Object... settings) throws Exception {
-        Map<String, Object> config = new HashMap<>(Map.of("bootstrap.servers", address, "max.request.size", 2_000_000, "linger.ms", 5, "delivery.timeout.ms", 30_000, "request.timeout.ms", 10_000));
+        Map<String, Object> config = security(new HashMap<>(Map.of("bootstrap.servers", address, "max.request.size", 2_000_000, "linger.ms", 5, "delivery.timeout.ms", 30_000, "request.timeout.ms", 10_000)));
         for (int at = 0; at < settings.length; at += 2) config.put((String) settings[at], settings[at + 1]);
         try (var producer = new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer())) {
             var sent = new ArrayList<Future<RecordMetadata>>();
@@ -139,7 +154,7 @@ public class Interop {
     }
 
     static KafkaConsumer<byte[], byte[]> consumer(Object... settings) {
-        Map<String, Object> config = new HashMap<>(Map.of("bootstrap.servers", address, "auto.offset.reset", "none", "enable.auto.commit", false));
+        Map<String, Object> config = security(new HashMap<>(Map.of("bootstrap.servers", address, "auto.offset.reset", "none", "enable.auto.commit", false)));
         for (int at = 0; at < settings.length; at += 2) config.put((String) settings[at], settings[at + 1]);
         return new KafkaConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer());
     }

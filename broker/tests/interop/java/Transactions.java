@@ -23,6 +23,7 @@ public class Transactions extends Checks {
         check("committed is seen, aborted is not", Transactions::isolated);
         check("offsets are committed with what was written", Transactions::withOffsets);
         check("a producer that was replaced is told", Transactions::fenced);
+        check("a transaction is given up as soon as the last one is committed", Transactions::givenUp);
         check("a transaction that takes too long is aborted", Transactions::timedOut);
         check("records are deleted in front of an open transaction", Transactions::trimmed);
         check("transactions are listed, described and fenced", Transactions::administered);
@@ -126,6 +127,22 @@ public class Transactions extends Checks {
                 second.commitTransaction();
             }
             same(read(topic, true), List.of("second"), "committed");
+        }
+    }
+
+    static void givenUp() throws Exception {
+        String topic = topic("given-up", 4);
+        try (var producer = producer("given-up", "linger.ms", 5)) {
+            for (int at = 0; at < 100; at++) {
+                producer.beginTransaction();
+                for (int partition = 0; partition < 4; partition++) producer.send(new ProducerRecord<>(topic, partition, null, "kept"));
+                producer.commitTransaction();
+                producer.beginTransaction();
+                // It has not left the client yet, which ends a transaction that the coordinator does not know.
+                producer.send(new ProducerRecord<>(topic, 0, null, "dropped"));
+                producer.abortTransaction();
+            }
+            same(read(topic, true), Collections.nCopies(400, "kept"), "committed");
         }
     }
 

@@ -4,6 +4,7 @@
 'use strict'
 const assert = require('node:assert')
 const crypto = require('node:crypto')
+const fs = require('node:fs')
 const { Kafka, CompressionTypes, CompressionCodecs, logLevel } = require('kafkajs')
 const lz4 = require('lz4-napi')
 const zstd = require('@bokuweb/zstd-wasm')
@@ -18,7 +19,14 @@ CompressionCodecs[CompressionTypes.ZSTD] = () => ({
   decompress: async buffer => Buffer.from(zstd.decompress(buffer)),
 })
 
-const kafka = new Kafka({ brokers: [process.argv[2]], clientId: 'kafkajs', logLevel: logLevel.NOTHING })
+// As python/security.py has it.
+const { SECURITY = 'PLAINTEXT', MECHANISM, LOGIN_NAME, PASSWORD, CA, CERTIFICATE } = process.env
+const read = path => path && fs.readFileSync(path)
+const security = {
+  ssl: SECURITY.endsWith('SSL') && { ca: read(CA), cert: read(CERTIFICATE), key: read(CERTIFICATE) },
+  sasl: SECURITY.startsWith('SASL') ? { mechanism: MECHANISM.toLowerCase(), username: LOGIN_NAME, password: PASSWORD } : undefined,
+}
+const kafka = new Kafka({ brokers: [process.argv[2]], clientId: 'kafkajs', logLevel: logLevel.NOTHING, ...security })
 const admin = kafka.admin()
 const prefix = `kafkajs-${process.pid}-${Date.now() % 100000}-`
 const start = Date.now() - 3600000

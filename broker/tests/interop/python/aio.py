@@ -10,6 +10,7 @@ from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic, Records
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import MessageSizeTooLargeError
 
+import security
 from scenario import Record, Scenario
 
 
@@ -17,14 +18,14 @@ class Aio:
     codecs = ("none", "gzip", "snappy", "lz4", "zstd")
 
     def __init__(self, address):
-        self.address, self.loop = address, asyncio.new_event_loop()
+        self.reached, self.loop = {"bootstrap_servers": address, **security.kafka_python()}, asyncio.new_event_loop()
 
     def fit(self, record):
         return record._replace(value=b"") if record.key is None and record.value is None else record
 
     def with_admin(self, use):
         async def run():
-            admin = AIOKafkaAdminClient(bootstrap_servers=self.address)
+            admin = AIOKafkaAdminClient(**self.reached)
             await admin.start()
             try:
                 return await use(admin)
@@ -62,7 +63,7 @@ class Aio:
 
     def produce(self, topic, records, codec="none", acks="all"):
         async def run():
-            producer = AIOKafkaProducer(bootstrap_servers=self.address, acks=acks, compression_type=None if codec == "none" else codec, linger_ms=5,
+            producer = AIOKafkaProducer(**self.reached, acks=acks, compression_type=None if codec == "none" else codec, linger_ms=5,
                                         enable_idempotence=acks == "all", max_request_size=2_000_000)
             await producer.start()
             try:
@@ -75,7 +76,7 @@ class Aio:
 
     def transact(self, name, topic, parts):
         async def run():
-            producer = AIOKafkaProducer(bootstrap_servers=self.address, transactional_id=name, linger_ms=5)
+            producer = AIOKafkaProducer(**self.reached, transactional_id=name, linger_ms=5)
             await producer.start()
             try:
                 for records, is_commit in parts:
@@ -97,7 +98,7 @@ class Aio:
 
     def with_consumer(self, use, *places):
         async def run():
-            consumer = AIOKafkaConsumer(bootstrap_servers=self.address, group_id=None, enable_auto_commit=False, isolation_level="read_committed", max_partition_fetch_bytes=4 << 20)
+            consumer = AIOKafkaConsumer(**self.reached, group_id=None, enable_auto_commit=False, isolation_level="read_committed", max_partition_fetch_bytes=4 << 20)
             await consumer.start()
             try:
                 consumer.assign(list(places))

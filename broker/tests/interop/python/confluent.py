@@ -6,6 +6,7 @@ from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, Consumer, ElectionType
 from confluent_kafka.admin import (AdminClient, ConfigResource, NewPartitions, NewTopic, ScramCredentialInfo, ScramMechanism, UserScramCredentialDeletion,
                                    UserScramCredentialUpsertion)
 
+import security
 from scenario import Record, Scenario, same
 
 
@@ -13,7 +14,7 @@ class Confluent:
     codecs = ("none", "gzip", "snappy", "lz4", "zstd")
 
     def __init__(self, address):
-        self.address = {"bootstrap.servers": address}
+        self.address = {"bootstrap.servers": address, **security.librdkafka()}
         self.admin, self.producers = AdminClient(self.address), {}
 
     def fit(self, record):

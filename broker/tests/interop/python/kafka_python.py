@@ -7,6 +7,7 @@ from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType, NewPartitions, NewTopic
 from kafka.errors import MessageSizeTooLargeError
 
+import security
 from scenario import Record, Scenario
 
 
@@ -14,8 +15,8 @@ class KafkaPython:
     codecs = ("none", "gzip", "snappy", "lz4", "zstd")
 
     def __init__(self, address):
-        self.address = address
-        self.admin = KafkaAdminClient(bootstrap_servers=address)
+        self.reached = {"bootstrap_servers": address, **security.kafka_python()}
+        self.admin = KafkaAdminClient(**self.reached)
 
     def fit(self, record):
         record = record._replace(headers=[(name, value or b"") for name, value in record.headers])
@@ -47,7 +48,7 @@ class KafkaPython:
         self.admin.delete_records({TopicPartition(topic, partition): offset})
 
     def produce(self, topic, records, codec="none", acks="all"):
-        producer = KafkaProducer(bootstrap_servers=self.address, acks=acks, compression_type=None if codec == "none" else codec, linger_ms=5,
+        producer = KafkaProducer(**self.reached, acks=acks, compression_type=None if codec == "none" else codec, linger_ms=5,
                                  enable_idempotence=acks == "all", max_request_size=2_000_000)
         sent = [producer.send(topic, record.value, record.key, record.headers, record.partition, record.timestamp) for record in records]
         producer.flush(30)
@@ -56,7 +57,7 @@ class KafkaPython:
         return [(place.partition, place.offset) for place in places]
 
     def transact(self, name, topic, parts):
-        producer = KafkaProducer(bootstrap_servers=self.address, transactional_id=name, linger_ms=5)
+        producer = KafkaProducer(**self.reached, transactional_id=name, linger_ms=5)
         producer.init_transactions()
         for records, is_commit in parts:
             producer.begin_transaction()
@@ -74,7 +75,7 @@ class KafkaPython:
         return False
 
     def consumer(self):
-        return KafkaConsumer(bootstrap_servers=self.address, group_id=None, enable_auto_commit=False, isolation_level="read_committed", max_partition_fetch_bytes=4 << 20)
+        return KafkaConsumer(**self.reached, group_id=None, enable_auto_commit=False, isolation_level="read_committed", max_partition_fetch_bytes=4 << 20)
 
     def consume(self, topic, starts, count, once_there=None):
         consumer, found = self.consumer(), []

@@ -1,0 +1,74 @@
+#!/usr/bin/env bash
+# Logins by Kerberos: a key distribution centre of our own, a broker whose second listener asks for tickets, and kcat.   kerberos.sh
+# Needs MILLSTREAM_BIN, krb5kdc, kadmin.local, kinit, and kcat with libsasl2's module for GSSAPI.
+set -u
+here=$(cd "$(dirname "$0")" && pwd)
+. "$here/checks.sh"
+client=kerberos
+scratch=$(mktemp -d)
+pids=()
+end() {
+  local pid
+  kill "${pids[@]}" 2> /dev/null
+  for pid in "${pids[@]}"; do for _ in $(seq 100); do kill -0 "$pid" 2> /dev/null || break; sleep 0.1; done; done
+  rm -rf "$scratch"
+}
+trap end EXIT
+kdc=$("$here/free_port.sh") plain=$("$here/free_port.sh")
+asking=$("$here/free_port.sh")
+
+mkdir "$scratch/kdc"
+cat > "$scratch/krb5.conf" <<CONF
+[libdefaults]
+ default_realm = MILL.TEST
+ dns_lookup_kdc = false
+ dns_lookup_realm = false
+ dns_canonicalize_hostname = false
+ rdns = false
+ udp_preference_limit = 1
+[realms]
+ MILL.TEST = {
+  kdc = 127.0.0.1:$kdc
+ }
+CONF
+cat > "$scratch/kdc.conf" <<CONF
+[kdcdefaults]
+ kdc_listen = 127.0.0.1:$kdc
+ kdc_tcp_listen = 127.0.0.1:$kdc
+[realms]
+ MILL.TEST = {
+  database_name = $scratch/kdc/principal
+  key_stash_file = $scratch/kdc/stash
+ }
+CONF
+export KRB5_CONFIG=$scratch/krb5.conf KRB5_KDC_PROFILE=$scratch/kdc.conf KRB5CCNAME=$scratch/tickets KRB5RCACHEDIR=$scratch
+
+centre() {
+  local name
+  kdb5_util create -s -r MILL.TEST -P "$RANDOM$RANDOM" || return 1
+  for name in kafka/localhost alice; do
+    kadmin.local -q "addprinc -randkey $name" && kadmin.local -q "ktadd -k $scratch/${name//\//-}.keytab $name" || return 1
+  done
+}
+
+broker() {
+  local key="com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true keyTab=\"$scratch/$1.keytab\" principal=\"${1/-//}@MILL.TEST\";"
+  "$here/broker.sh" start "$scratch/broker" "$plain" "listeners=PLAINTEXT://127.0.0.1:$plain,SASL_PLAINTEXT://localhost:$asking" \
+    sasl.kerberos.service.name=kafka "listener.name.sasl_plaintext.gssapi.sasl.jaas.config=$key"
+}
+
+metadata() { timeout 15 kcat -L -b "localhost:$asking" -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=GSSAPI -X sasl.kerberos.service.name=kafka -X sasl.kerberos.kinit.cmd=true > "$scratch/out" 2>&1; }
+with_a_ticket() { kinit -k -t "$scratch/alice.keytab" alice && metadata && grep -q '^ 1 brokers:' "$scratch/out"; }
+without() { kdestroy && ! metadata; }
+known() { grep -q 'logged in.*GSSAPI.*User:alice' "$scratch/broker/server.log"; }
+
+check "a centre has keys for all" centre
+krb5kdc -n > "$scratch/kdc.log" 2>&1 &
+pids+=($!)
+export MILLSTREAM_LOG=debug
+pid=$(broker kafka-localhost) || exit 1
+pids+=("$pid")
+check "who has a ticket is in" with_a_ticket
+check "the broker knows who that is" known
+check "who has none is out" without
+exit $((failed > 0))

@@ -1,0 +1,70 @@
+#!/usr/bin/env bash
+# Every way in, with a right and a wrong password, and what somebody without rights is told.   secure.sh SSL_PORT SASL_SSL_PORT SASL_PLAINTEXT_PORT KEYS
+# Of kcat, Apache Kafka's tools and, if MILLSTREAM_BIN names it, our own. Users alice, who may do everything, and eve are there.
+set -u
+here=$(cd "$(dirname "$0")" && pwd)
+. "$here/checks.sh"
+client=secure ssl=$1 sasl_ssl=$2 sasl_plaintext=$3 keys=$4
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+topic=secure-$$-$(date +%s)
+
+# way PROTOCOL MECHANISM NAME PASSWORD    arguments of kcat
+way() {
+  local port=$sasl_ssl
+  [ "$1" != SASL_PLAINTEXT ] || port=$sasl_plaintext
+  [ "$1" != SSL ] || port=$ssl
+  echo "-b 127.0.0.1:$port -X security.protocol=$1 -X ssl.ca.location=$keys/ca.pem"
+  if [ "$1" = SSL ]; then echo "-X ssl.certificate.location=$keys/$3.pem -X ssl.key.location=$keys/$3.pem"; else echo "-X sasl.mechanism=$2 -X sasl.username=$3 -X sasl.password=$4"; fi
+}
+
+round_trip() {
+  local options
+  read -r -d '' -a options <<< "$(way "$@")"
+  echo "by $1 $2" > "$scratch/in"
+  timeout 20 kcat -P "${options[@]}" -t "$topic" -p 0 -l "$scratch/in" || return 1
+  timeout 20 kcat -C -q "${options[@]}" -t "$topic" -p 0 -o -1 -c 1 > "$scratch/out" && same "$scratch/out" "$scratch/in"
+}
+
+# What somebody is told who gets nothing.
+told() {
+  local wanted=$1 options
+  shift
+  read -r -d '' -a options <<< "$(way "$@")"
+  timeout 20 kcat -L -m 2 "${options[@]}" -t "$topic" > "$scratch/out" 2>&1 < /dev/null
+  grep -qi "$wanted" "$scratch/out" || { echo "no '$wanted' in: $(tail -c 500 "$scratch/out")"; return 1; }
+}
+
+properties() {
+  printf '%s\n' security.protocol=SASL_SSL ssl.truststore.type=PEM "ssl.truststore.location=$keys/ca.pem" sasl.mechanism=SCRAM-SHA-512 \
+    "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"$1\" password=\"secret\";" > "$scratch/$1.properties"
+}
+
+tool() { timeout 60 "$here/kafka.sh" tool "$1" --bootstrap-server "127.0.0.1:$sasl_ssl" --command-config "$scratch/alice.properties" "${@:2}"; }
+
+tools() {
+  tool org.apache.kafka.tools.TopicCommand --list > "$scratch/out" && grep -qx "$topic" "$scratch/out" || return 1
+  tool org.apache.kafka.tools.AclCommand --add --allow-principal User:eve --operation Read --topic "$topic" > "$scratch/out" &&
+    tool org.apache.kafka.tools.AclCommand --list --topic "$topic" > "$scratch/out" && grep -q 'principal=User:eve, host=\*, operation=READ, permissionType=ALLOW' "$scratch/out"
+}
+
+ours() {
+  [ -n "${MILLSTREAM_BIN:-}" ] || return 0
+  run() { MILLSTREAM_COMMAND_CONFIG=$scratch/$1.properties timeout 20 "$MILLSTREAM_BIN" "${@:2}" -b "127.0.0.1:$sasl_ssl"; }
+  run eve consume "$topic" -e > "$scratch/out" && grep -q '^by SSL' "$scratch/out" || return 1
+  ! echo no | run eve produce "$topic" 2> "$scratch/out" && grep -qi authorization "$scratch/out"
+}
+
+for mechanism in PLAIN SCRAM-SHA-256 SCRAM-SHA-512; do
+  for protocol in SASL_PLAINTEXT SASL_SSL; do check "$mechanism by $protocol" round_trip $protocol $mechanism alice secret; done
+  check "$mechanism with a wrong password" told 'Authentication failed' SASL_SSL $mechanism alice wrong
+  check "$mechanism of nobody" told 'Authentication failed' SASL_SSL $mechanism nobody secret
+done
+check "a certificate" round_trip SSL - alice -
+check "a certificate that nobody vouches for" told 'handshake\|alert' SSL - stranger -
+check "no rights" told 'authorization failed' SASL_SSL PLAIN eve secret
+properties alice
+properties eve
+check "Apache Kafka's tools" tools
+check "our own tools, and a right" ours
+exit "$((failed > 0))"
