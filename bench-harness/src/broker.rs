@@ -98,7 +98,7 @@ impl Broker {
         let Some(pid) = self.facts.pid else { return Ok(None) };
         let resident = cost::resident_bytes(pid)
             .ok_or_else(|| Failure::usage(format!("--pid {pid}: there is no such process on this machine")));
-        Ok(Some(Meter { resident_before_bytes: resident?, watch: Watch::begin(pid, None) }))
+        Ok(Some(Meter { resident_before_bytes: resident?, watch: Watch::begin(&[pid], None) }))
     }
 
     /// What was started is stopped and wiped. Says why it had ended before that.

@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 
 use crate::result::{Accounts, BrokerCost};
 
-/// Looks at one process from before a load until after it.
+/// Looks at a broker's process, or those of a cluster together, from before a load until after it.
 pub(crate) struct Watch {
-    pid: u32,
+    pids: Vec<u32>,
     disk: Option<Disk>,
     from: Option<Usage>,
     until: Option<Usage>,
@@ -21,27 +21,31 @@ pub(crate) struct Watch {
 
 impl Watch {
     /// `folder` is on the disk to watch, too. Takes as long as it takes to sync that.
-    pub(crate) fn begin(pid: u32, folder: Option<&Path>) -> Self {
-        Self { pid, disk: folder.and_then(Disk::begin), from: None, until: None }
+    pub(crate) fn begin(pids: &[u32], folder: Option<&Path>) -> Self {
+        Self { pids: pids.to_vec(), disk: folder.and_then(Disk::begin), from: None, until: None }
     }
 
     /// The measured time begins.
     pub(crate) fn measuring(&mut self) {
         // 5: the peak of the resident memory begins anew, proc(5). Of another user's process it stays that of its life.
-        let _ = fs::write(format!("/proc/{}/clear_refs", self.pid), "5");
-        self.from = Usage::now(self.pid).ok();
+        for pid in &self.pids {
+            let _ = fs::write(format!("/proc/{pid}/clear_refs"), "5");
+        }
+        self.from = Usage::of_all(&self.pids).ok();
     }
 
     /// The measured time is over.
     pub(crate) fn measured(&mut self) {
-        self.until = Usage::now(self.pid).ok();
+        self.until = Usage::of_all(&self.pids).ok();
     }
 
-    /// Whether the process has ended.
+    /// Whether a process has ended.
     pub(crate) fn is_over(&self) -> bool {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid));
-        // Z: it waits to be taken note of.
-        stat.map_or(true, |stat| stat.rsplit_once(')').is_none_or(|(_, rest)| rest.starts_with(" Z")))
+        self.pids.iter().any(|pid| {
+            let stat = fs::read_to_string(format!("/proc/{pid}/stat"));
+            // Z: it waits to be taken note of.
+            stat.map_or(true, |stat| stat.rsplit_once(')').is_none_or(|(_, rest)| rest.starts_with(" Z")))
+        })
     }
 
     /// After the load. None if the process was not there from begin to end of the measured time.
@@ -85,6 +89,20 @@ struct Usage {
 }
 
 impl Usage {
+    fn of_all(pids: &[u32]) -> io::Result<Self> {
+        let mut all = Self { written_bytes: Some(0), ..Self::default() };
+        for pid in pids {
+            let one = Self::now(*pid)?;
+            all.user_s += one.user_s;
+            all.system_s += one.system_s;
+            all.switches.extend(one.switches);
+            all.resident_bytes += one.resident_bytes;
+            all.peak_resident_bytes += one.peak_resident_bytes;
+            all.written_bytes = all.written_bytes.zip(one.written_bytes).map(|(all, one)| all + one);
+        }
+        Ok(all)
+    }
+
     fn now(pid: u32) -> io::Result<Self> {
         let of = |name: &str| fs::read_to_string(format!("/proc/{pid}/{name}"));
         let (stat, status) = (of("stat")?, of("status")?);
@@ -288,7 +306,7 @@ mod tests {
     #[test]
     fn this_process_can_be_watched() {
         let folder = std::env::temp_dir();
-        let mut watch = Watch::begin(std::process::id(), Some(&folder));
+        let mut watch = Watch::begin(&[std::process::id()], Some(&folder));
         assert!(!watch.is_over());
         watch.measuring();
         let cpu_ms = || rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime).tv_nsec / 1_000_000;
@@ -309,7 +327,7 @@ mod tests {
         let mut child = std::process::Command::new("true").spawn().unwrap();
         let pid = child.id();
         child.wait().unwrap();
-        let mut watch = Watch::begin(pid, None);
+        let mut watch = Watch::begin(&[pid], None);
         watch.measuring();
         watch.measured();
         assert!(watch.is_over());

@@ -52,9 +52,9 @@ pub(crate) struct Args {
     /// How long the broker may be out of reach before the run is given up
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     patience: Option<f64>,
-    /// The broker's process on this machine: what the run cost it goes into the result
-    #[arg(long, value_name = "N")]
-    pid: Option<u32>,
+    /// The broker's process on this machine, or several of a cluster: what the run cost them goes into the result
+    #[arg(long, value_name = "N,...", value_delimiter = ',')]
+    pid: Vec<u32>,
     /// The broker's data directory on this machine: its disk is described, and what is written to it counted
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -65,7 +65,10 @@ pub(crate) struct Args {
 
 pub(crate) fn main(args: Args) -> Result<(), Failure> {
     let workload = adjusted(&args)?;
-    let watch = args.pid.map(|pid| watched(pid, args.data_dir.as_deref())).transpose()?;
+    let watch = match &args.pid[..] {
+        [] => None,
+        pids => Some(watched(pids, args.data_dir.as_deref())?),
+    };
     let stop = Stop::default();
     let options = Options {
         bootstrap: args.bootstrap,
@@ -77,7 +80,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
         hlog: args.hlog,
         command: std::env::args().collect(),
         stop: stop.clone(),
-        target: TargetFacts { pid: args.pid, ..TargetFacts::default() },
+        target: TargetFacts { pid: args.pid.first().copied(), ..TargetFacts::default() },
     };
     let mut live = Live::new(&workload, &workload.name);
     let mut watching = Watching { watch, shown: &mut live, stop };
@@ -101,12 +104,18 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
     }
 }
 
-fn watched(pid: u32, data_dir: Option<&Path>) -> Result<Watch, Failure> {
-    let watch = Watch::begin(pid, data_dir);
+fn watched(pids: &[u32], data_dir: Option<&Path>) -> Result<Watch, Failure> {
+    let watch = Watch::begin(pids, data_dir);
     match watch.is_over() {
-        true => Err(Failure::usage(format!("--pid {pid}: there is no such process on this machine"))),
+        true => {
+            Err(Failure::usage(format!("--pid {}: there is no such process on this machine", listed(pids))))
+        }
         false => Ok(watch),
     }
+}
+
+fn listed(pids: &[u32]) -> String {
+    pids.iter().map(u32::to_string).collect::<Vec<_>>().join(",")
 }
 
 fn adjusted(args: &Args) -> Result<Workload, Failure> {

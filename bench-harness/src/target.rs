@@ -70,7 +70,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
 }
 
 /// A target as a command line asks for it: `NAME-OR-PATH[,fsync=...][,label=...]`, and for one that runs already
-/// `bootstrap=HOST:PORT`, `pid=N`, `data=DIR`.
+/// `bootstrap=HOST:PORT`, `pid=N` (of a cluster `pid=N+N+N`), `data=DIR`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Target {
     pub(crate) label: String,
@@ -78,7 +78,8 @@ pub(crate) struct Target {
     pub(crate) fsync: Fsync,
     pub(crate) version: Option<String>,
     bootstrap: Option<String>,
-    pid: Option<u32>,
+    /// One, or those of a cluster.
+    pids: Vec<u32>,
     data: Option<PathBuf>,
 }
 
@@ -99,7 +100,7 @@ impl Target {
             fsync: file.fsync,
             version: None,
             bootstrap: None,
-            pid: None,
+            pids: Vec::new(),
             data: None,
             file,
         };
@@ -117,7 +118,11 @@ impl Target {
                     return Err(wrong("only of a target that is not started here"));
                 }
                 "bootstrap" => target.bootstrap = Some(value.to_owned()),
-                "pid" => target.pid = Some(value.parse().map_err(|_| wrong("a process's number is asked"))?),
+                "pid" => {
+                    let pids = value.split('+').map(str::parse).collect::<Result<_, _>>();
+                    target.pids =
+                        pids.map_err(|_| wrong("a process's number is asked, or several as 1+2+3"))?;
+                }
                 "data" => target.data = Some(PathBuf::from(value)),
                 _ => return Err(wrong("known keys are fsync, label, bootstrap, pid and data")),
             }

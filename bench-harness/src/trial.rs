@@ -98,7 +98,8 @@ impl Session {
             Ok(running) => running,
             Err(failure) => return Trial { file: None, result: None, trouble: Some(failure.to_string()) },
         };
-        let watch = running.pid().map(|pid| Watch::begin(pid, running.folder()));
+        let pids = running.pids();
+        let watch = (!pids.is_empty()).then(|| Watch::begin(&pids, running.folder()));
         let mut shown = Live::new(workload, &target.label);
         let stop = Stop::default();
         let mut watching = Watching { watch, shown: &mut shown, stop: stop.clone() };

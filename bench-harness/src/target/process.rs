@@ -68,7 +68,7 @@ impl Running {
             )));
         };
         self.facts.bootstrap.clone_from(bootstrap);
-        self.facts.pid = self.target.pid;
+        self.facts.pid = self.target.pids.first().copied();
         let asked = Wire::connect(bootstrap, EXTERNAL_PATIENCE).and_then(|mut wire| wire.api_versions());
         asked.map_err(|error| {
             Failure::failed(format!("{}: no answer from {bootstrap}: {error}", self.facts.name))
@@ -135,8 +135,13 @@ impl Running {
         &self.facts
     }
 
-    pub(crate) fn pid(&self) -> Option<u32> {
-        self.facts.pid
+    /// More than one of a cluster that runs already.
+    pub(crate) fn pids(&self) -> Vec<u32> {
+        if self.target.pids.is_empty() {
+            self.facts.pid.into_iter().collect()
+        } else {
+            self.target.pids.clone()
+        }
     }
 
     /// What its disk is found by.

@@ -74,10 +74,10 @@ fn a_broker_starts_is_killed_starts_again_and_stops() {
     assert_eq!(fs::read_to_string(folder.join("etc/x")).unwrap(), port);
     assert!(running.facts().start_up_us.is_some() && running.ended().is_none());
 
-    let first = running.pid();
+    let first = running.pids().first().copied();
     running.kill().unwrap();
     running.start_again(&Limits::default()).unwrap();
-    assert!(running.pid() != first && running.ended().is_none());
+    assert!(running.pids().first().copied() != first && running.ended().is_none());
     running.stop().unwrap();
     assert!(!folder.exists());
     assert!(fs::read_to_string(scratch.join("log")).unwrap().contains("serving"));
@@ -88,7 +88,7 @@ fn a_broker_starts_is_killed_starts_again_and_stops() {
 fn what_is_dropped_is_killed_and_wiped() {
     let scratch = scratch("dropped");
     let running = Running::start(&fake(SERVE, ""), &Limits::default(), &place(&scratch)).unwrap();
-    let (folder, pid) = (running.folder().unwrap().to_owned(), running.pid().unwrap());
+    let (folder, pid) = (running.folder().unwrap().to_owned(), running.pids().first().copied().unwrap());
     drop(running);
     assert!(!folder.exists() && !Path::new(&format!("/proc/{pid}")).exists());
     fs::remove_dir_all(scratch).unwrap();

@@ -26,6 +26,7 @@ pub(crate) const SHIPPED: &[(&str, &str)] = &[
     ("compacted-keys", include_str!("../../workloads/compacted-keys.toml")),
     ("in-groups", include_str!("../../workloads/in-groups.toml")),
     ("mixed", include_str!("../../workloads/mixed.toml")),
+    ("replicated", include_str!("../../workloads/replicated.toml")),
     ("durable-single", include_str!("../../workloads/durable-single.toml")),
     ("soak", include_str!("../../workloads/soak.toml")),
 ];

@@ -1,0 +1,87 @@
+#!/usr/bin/env bash
+# What TLS costs: Millstream beside Apache Kafka, the same client on both in turn, over TLS 1.3 and in the clear.
+#
+#   bench-harness/tls.sh [SCRATCH [ROUNDS [MIB]]]      SCRATCH: on the disk to measure; target/tls if not said. Three rounds of 2,000 MiB.
+#
+# A row for each: MiB a second as the client saw it, and the broker's CPU time for a GiB. Client and broker share this machine.
+# MILLSTREAM_BIN: the release build of this tree if not said. Java 17 and Maven fetch Apache Kafka, or KAFKA_LIB names its jars.
+set -euo pipefail
+root=$(cd "$(dirname "$0")/.." && pwd)
+scratch=${1:-$root/target/tls} rounds=${2:-3} mib=${3:-2000}
+millstream=${MILLSTREAM_BIN:-$root/target/release/millstream}
+unset MILLSTREAM_BIN
+jars=$("$root/broker/tests/interop/kafka.sh" jars)
+keys=$root/broker/tests/fixtures/tls
+mkdir -p "$scratch"
+folder=$(mktemp -d "$scratch/tls.XXXX")
+broker=
+end() {
+  trap - EXIT INT TERM
+  [ -z "$broker" ] || kill -9 "$broker" 2> /dev/null || true
+  rm -rf "$folder"
+}
+trap end EXIT INT TERM
+
+# start MAKE PORT
+start() {
+  rm -rf "$folder/$1" && mkdir "$folder/$1"
+  cat > "$folder/$1/server.properties" << PROPERTIES
+node.id=1
+process.roles=broker,controller
+listeners=PLAINTEXT://127.0.0.1:$2,SSL://127.0.0.1:$(($2 + 1)),CONTROLLER://127.0.0.1:$(($2 + 2))
+advertised.listeners=PLAINTEXT://127.0.0.1:$2,SSL://127.0.0.1:$(($2 + 1))
+controller.quorum.bootstrap.servers=127.0.0.1:$(($2 + 2))
+controller.listener.names=CONTROLLER
+listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL
+log.dirs=$folder/$1/data
+ssl.keystore.type=PEM
+ssl.keystore.location=$keys/server.pem
+num.partitions=4
+offsets.topic.replication.factor=1
+group.initial.rebalance.delay.ms=0
+PROPERTIES
+  if [ "$1" = kafka ]; then
+    java -cp "$jars/*" kafka.tools.StorageTool format --standalone -t "$(java -cp "$jars/*" kafka.tools.StorageTool random-uuid)" -c "$folder/$1/server.properties" > "$folder/$1/format.log"
+    java -Xmx1g -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -cp "$jars/*" kafka.Kafka "$folder/$1/server.properties" > "$folder/$1/log" 2>&1 < /dev/null &
+  else
+    "$millstream" start --config "$folder/$1/server.properties" > "$folder/$1/log" 2>&1 < /dev/null &
+  fi
+  broker=$!
+  for _ in $(seq 600); do
+    if (exec 3<> "/dev/tcp/127.0.0.1/$2") 2> /dev/null; then return; fi
+    sleep 0.1
+  done
+  tail -5 "$folder/$1/log" >&2
+  return 1
+}
+
+cpu_ms() { awk -v hertz="$(getconf CLK_TCK)" '{print ($14 + $15) * 1000 / hertz}' "/proc/$broker/stat"; }
+
+client() { java -Xmx512m -XX:+UseSerialGC -cp "$jars/*" "$@" < /dev/null; }
+
+# load MAKE PROTOCOL PORT ROUND
+load() {
+  local properties=$folder/client.properties topic=$2-$4 before between after written read
+  printf '%s\n' "security.protocol=$2" ssl.truststore.type=PEM "ssl.truststore.location=$keys/ca.pem" ssl.enabled.protocols=TLSv1.3 > "$properties"
+  before=$(cpu_ms)
+  written=$(client org.apache.kafka.tools.ProducerPerformance --topic "$topic" --num-records $((mib * 1024)) --record-size 1024 --throughput -1 --command-config "$properties" \
+    --command-property "bootstrap.servers=127.0.0.1:$3" batch.size=262144 linger.ms=5 acks=1 2> "$folder/client.log" | tail -1 | sed 's/.*(\([0-9.]*\) MB.*/\1/')
+  between=$(cpu_ms)
+  read=$(client org.apache.kafka.tools.ConsumerPerformance --topic "$topic" --num-records $((mib * 1024)) --bootstrap-server "127.0.0.1:$3" --command-config "$properties" --timeout 60000 \
+    2> "$folder/client.log" | tail -1 | awk -F', ' '{print $4}')
+  after=$(cpu_ms)
+  echo "$1 $2 $written $read $before $between $after" | awk -v gib="$mib" '{printf "%-10s  %-9s  %8.0f  %12.2f  %7.0f  %11.2f\n", $1, $2, $3, ($6 - $5) * 1.024 / gib, $4, ($7 - $6) * 1.024 / gib}'
+}
+
+echo "target      protocol   written/s  CPU s a GiB   read/s  CPU s a GiB"
+port=$((20000 + RANDOM % 20000))
+for round in $(seq "$rounds"); do
+  for make in millstream kafka; do
+    start $make $port
+    load $make SSL $((port + 1)) "$round"
+    load $make PLAINTEXT $port "$round"
+    kill "$broker"
+    wait "$broker" 2> /dev/null || true
+    broker=
+  done
+done
