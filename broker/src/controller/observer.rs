@@ -70,6 +70,8 @@ struct State {
     snapshot: Option<Box<Image>>,
     /// A majority has everything below; -1 until a controller has said so.
     high_watermark: i64,
+    /// The last answer did not hold all that a majority has.
+    is_behind: bool,
 }
 
 /// Kafka's word for a leader that is not known.
@@ -124,7 +126,13 @@ impl Observer {
             node_id: node.settings.node_id,
             cluster_id: node.cluster_id.clone(),
             metadata_dir: node.metadata_dir,
-            state: RefCell::new(State { taken: from, pending, snapshot, high_watermark: -1 }),
+            state: RefCell::new(State {
+                taken: from,
+                pending,
+                snapshot,
+                high_watermark: -1,
+                is_behind: false,
+            }),
             waiting: RefCell::default(),
             applied: Cell::new(0),
             noted_epoch: Cell::new(None),
@@ -166,9 +174,10 @@ impl Observer {
         }
     }
 
-    /// Whether [`Self::next`] would not wait.
+    /// Whether [`Self::next`] has more to give of what is decided already.
     pub(crate) fn has_more(&self) -> bool {
-        self.state.borrow().has_news()
+        let state = self.state.borrow();
+        state.has_news() || state.is_behind
     }
 
     /// Begins to fetch, and goes on until the log is closed.
@@ -307,33 +316,38 @@ impl Observer {
     async fn take_records(&self, found: &PartitionData) -> Result<(), ObserveError> {
         let records = found.records.as_deref().unwrap_or_default();
         let mut taken = Vec::new();
-        if !records.is_empty() {
-            let mut history = History::new(|record, at| {
-                taken.push((at, record));
-                Ok(())
-            });
-            for batch in batches(records) {
-                let batch = batch.map_err(|error| ObserveError::Batch(error.to_string()))?;
-                batch.verify_crc().map_err(|error| ObserveError::Batch(error.to_string()))?;
-                history.batch(&batch, None).await?;
-                let stamp = Stamp { leader_epoch: -1, log_append_time: None, offsets: Offsets::Keep };
-                let appended = self.log.append(batch.bytes(), stamp, host().wall_ms());
-                appended.map_err(storage::log::AppendError::into_storage)?;
-                self.upkeep.note_appended(batch.bytes().len());
-            }
-            drop(history);
-            // Without room the log takes back what came, and then ends where it ended before.
-            let end_offset = self.log.end_offset();
-            self.log.flush().await;
-            if self.log.durable_offset() < end_offset {
-                return Err(self.log.fenced().unwrap_or(Error::Full).into());
-            }
-        }
+        let appended = self.append(records, &mut taken).await;
+        let end_offset = self.log.end_offset();
+        self.log.flush().await;
+        // Invariant: what is pending is what the log has, whatever went wrong half-way. Without room it takes back what came.
+        let kept = self.log.durable_offset();
         let mut state = self.state.borrow_mut();
-        state.pending.extend(taken);
-        state.high_watermark = state.high_watermark.max(found.high_watermark.min(self.log.end_offset()));
+        state.pending.extend(taken.into_iter().filter(|(at, _)| *at < kept));
+        state.high_watermark = state.high_watermark.max(found.high_watermark.min(kept));
+        state.is_behind = kept < found.high_watermark;
         drop(state);
         self.tell();
+        if kept < end_offset { Err(self.log.fenced().unwrap_or(Error::Full).into()) } else { appended }
+    }
+
+    async fn append(
+        &self,
+        records: &[u8],
+        taken: &mut Vec<(i64, MetadataRecord)>,
+    ) -> Result<(), ObserveError> {
+        let mut history = History::new(|record, at| {
+            taken.push((at, record));
+            Ok(())
+        });
+        for batch in batches(records) {
+            let batch = batch.map_err(|error| ObserveError::Batch(error.to_string()))?;
+            batch.verify_crc().map_err(|error| ObserveError::Batch(error.to_string()))?;
+            history.batch(&batch, None).await?;
+            let stamp = Stamp { leader_epoch: -1, log_append_time: None, offsets: Offsets::Keep };
+            let appended = self.log.append(batch.bytes(), stamp, host().wall_ms());
+            appended.map_err(storage::log::AppendError::into_storage)?;
+            self.upkeep.note_appended(batch.bytes().len());
+        }
         Ok(())
     }
 
