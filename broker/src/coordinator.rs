@@ -23,8 +23,9 @@ use storage::disk::{Class, LocalFuture};
 use storage::log::{AppendError, Log};
 
 use crate::partition::Partition;
+use crate::partition::append::refusal_code;
 use crate::partition::transactions::Marker;
-use crate::patience::within;
+use crate::patience::{now_ms, within};
 use crate::promise::{Promise, promise};
 
 mod loading;
@@ -82,6 +83,8 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// Clients find out where their coordinator is now.
 const LOST: ErrorCode = ErrorCode::NOT_COORDINATOR;
+/// Kafka: the same to whoever ends a transaction. Told [`LOST`], its coordinator would not try again.
+const NOT_LED: ErrorCode = ErrorCode::NOT_LEADER_OR_FOLLOWER;
 
 impl<M: Machine + 'static> Coordinator<M> {
     /// Begins to load at once.
@@ -141,13 +144,10 @@ impl<M: Machine + 'static> Coordinator<M> {
 
     fn end_now(self: &Rc<Self>, marker: Marker) -> LocalFuture<'static, Result<(), ErrorCode>> {
         let mut state = self.state.borrow_mut();
-        let State::Ready(ready) = &mut *state else { return Box::pin(ready_now(Err(LOST))) };
+        let State::Ready(ready) = &mut *state else { return Box::pin(ready_now(Err(NOT_LED))) };
         let appended = match self.partition.append_marker(&ready.log, &marker) {
             Ok(appended) => appended,
-            Err(error) => {
-                tracing::warn!(partition = %self.partition.dir(), %error, "the end of a transaction is not taken yet");
-                return Box::pin(ready_now(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)));
-            }
+            Err(error) => return Box::pin(ready_now(Err(refusal_code(&error)))),
         };
         ready.machine.end_transaction(marker.producer.producer_id, marker.is_commit);
         let (this, log) = (self.clone(), ready.log.clone());
@@ -158,7 +158,7 @@ impl<M: Machine + 'static> Coordinator<M> {
                 Ok(()) => Ok(()),
                 Err(error) => {
                     this.lost(&log, &error.into());
-                    Err(LOST)
+                    Err(NOT_LED)
                 }
             }
         })
@@ -387,10 +387,6 @@ impl<M: Machine> Drop for Waits<M> {
     fn drop(&mut self) {
         self.coordinator.clock.end_wait(self.number);
     }
-}
-
-fn now_ms() -> i64 {
-    i64::try_from(host().now_ns() / 1_000_000).expect("a machine runs for less than 584 years")
 }
 
 /// Why what was decided is not in the log.

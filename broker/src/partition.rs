@@ -59,6 +59,8 @@ pub(crate) struct Partition {
     is_led: Cell<bool>,
     /// The log is being cut to what another leader has.
     is_cut: Cell<bool>,
+    /// The log is damaged and about to be made anew: nothing is fetched for it.
+    pub(crate) is_given_up: Cell<bool>,
     /// None as long as nobody else has it.
     replica: RefCell<Option<Rc<Replica>>>,
     pub(crate) settings: RefCell<Rc<TopicSettings>>,
@@ -88,6 +90,7 @@ impl Partition {
             leader_epoch: Cell::new(leader_epoch),
             is_led: Cell::new(true),
             is_cut: Cell::new(false),
+            is_given_up: Cell::new(false),
             replica: RefCell::default(),
             settings: RefCell::new(settings),
             dir,
@@ -378,6 +381,7 @@ impl Partition {
         }
         self.forget();
         self.home().left.borrow_mut().remove(&(self.dir.topic_id, self.dir.partition));
+        self.home().high_watermarks.borrow_mut().remove(&self.dir.folder());
         *self.state.borrow_mut() = State::Closed(None);
         Ok(())
     }

@@ -16,3 +16,8 @@ pub(crate) async fn within<T>(patience: Duration, future: impl Future<Output = T
     })
     .await
 }
+
+/// By a clock that nobody sets.
+pub(crate) fn now_ms() -> i64 {
+    i64::try_from(host().now_ns() / 1_000_000).expect("a machine runs for less than 584 years")
+}

@@ -66,6 +66,7 @@ mod replicas;
 pub(crate) mod retention;
 pub(crate) mod scatter;
 mod telemetry;
+pub(crate) mod throttles;
 pub(crate) mod timed;
 pub(crate) mod tokens;
 pub(crate) mod transactions;
@@ -92,6 +93,7 @@ pub(crate) use placement::PartitionId;
 use producer_ids::ProducerIds;
 use quotas::Quotas;
 use reads::Waiting;
+use throttles::Throttle;
 use tokens::TokenCredentials;
 use verifying::Verifying;
 use whole_metadata::WholeMetadata;
@@ -130,6 +132,8 @@ pub(crate) struct Shard {
     is_in_office: Cell<bool>,
     /// What other brokers lead, of which this core has copies.
     following: Following,
+    /// Of replicas, by side.
+    throttles: [Throttle; 2],
     /// They are followed, and it is known what is led here.
     has_replicas: Cell<bool>,
     /// Copies whose directory this broker chose, and the controller is to hear of.
@@ -198,6 +202,7 @@ impl Shard {
             member: RefCell::new(None),
             is_in_office: Cell::new(false),
             following: Following::default(),
+            throttles: Default::default(),
             has_replicas: Cell::new(false),
             unassigned: RefCell::default(),
             jwks: JwksOfListeners::default(),

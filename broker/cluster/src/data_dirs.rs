@@ -182,10 +182,13 @@ struct Judge<'a> {
 impl<'a> Judge<'a> {
     /// This broker's replicas, each with where it is said to be.
     fn replicas(&self) -> impl Iterator<Item = (Uuid, &'a Partition, Uuid)> + use<'a> {
-        let node_id = self.node_id;
+        let (node_id, dirs) = (self.node_id, self.dirs);
+        let meant = move |said: Uuid| {
+            dirs.iter().filter_map(|dir| dir.id).find(|id| directory::in_repair(*id) == said).unwrap_or(said)
+        };
         let partitions =
             self.image.topics.iter().flat_map(|topic| topic.partitions().iter().map(|it| (topic.id, it)));
-        partitions.filter_map(move |(topic, it)| Some((topic, it, it.directory_of(node_id)?)))
+        partitions.filter_map(move |(topic, it)| Some((topic, it, meant(it.directory_of(node_id)?))))
     }
 
     fn find_arrived(&mut self) {

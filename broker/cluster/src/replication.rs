@@ -3,6 +3,8 @@
 //! A set of replicas in sync counts when the controller has written it down. Until then the leader goes by the larger set, the
 //! old and the new one together, so that nothing counts as kept that a later leader may lack.
 
+use protocol::error_code::ErrorCode;
+
 use crate::metadata::Partition;
 
 /// Who leads a partition, and what it knows of those who follow.
@@ -15,7 +17,7 @@ pub struct Leadership {
     epoch_start: i64,
     /// In sync, as the controller wrote it.
     isr: Vec<i32>,
-    /// As the leader has asked for it, until that is answered.
+    /// As the leader has asked for it, until it is certain what came of that.
     proposed: Option<Vec<i32>>,
     followers: Vec<Follower>,
 }
@@ -28,12 +30,16 @@ struct Follower {
     broker_epoch: i64,
     /// It has everything below; -1 before its first fetch.
     end_offset: i64,
-    /// When it last had all that the leader had.
+    start_offset: i64,
+    /// When it last had all that the leader had. Times are of a clock that nobody sets.
     caught_up_ms: i64,
     fetched_ms: i64,
     /// Where the leader's log ended then.
     leader_end: i64,
 }
+
+/// Longer ago than anybody may be behind.
+const NEVER: i64 = i64::MIN / 2;
 
 /// A fetch of a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +48,7 @@ pub struct Fetched {
     pub broker_epoch: i64,
     /// From here on: it has everything below.
     pub offset: i64,
+    pub log_start_offset: i64,
 }
 
 /// The rules that an operator sets.
@@ -59,6 +66,35 @@ pub struct Proposal {
     pub leader_epoch: i32,
     pub partition_epoch: i32,
     pub isr: Vec<(i32, i64)>,
+}
+
+/// What a controller's answer tells of a proposal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Taken {
+        isr: Vec<i32>,
+        partition_epoch: i32,
+    },
+    /// It was never written down.
+    Refused,
+    /// The partition has changed, and the metadata will say how. It may be by this very proposal, if an answer was lost.
+    Overtaken,
+}
+
+impl Verdict {
+    /// Of an answer with an error. None: it says nothing; ask again.
+    pub fn of_error(error: ErrorCode) -> Option<Self> {
+        match error {
+            ErrorCode::INELIGIBLE_REPLICA | ErrorCode::OPERATION_NOT_ATTEMPTED => Some(Self::Refused),
+            ErrorCode::INVALID_UPDATE_VERSION
+            | ErrorCode::FENCED_LEADER_EPOCH
+            | ErrorCode::NEW_LEADER_ELECTED
+            | ErrorCode::INVALID_REQUEST
+            | ErrorCode::UNKNOWN_TOPIC_ID
+            | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Some(Self::Overtaken),
+            _ => None,
+        }
+    }
 }
 
 impl Leadership {
@@ -95,9 +131,10 @@ impl Leadership {
                     id,
                     broker_epoch: -1,
                     end_offset: -1,
+                    start_offset: -1,
                     // Kafka: whoever is in sync has as much time as if it had just been heard of.
-                    caught_up_ms: if self.isr.contains(&id) { now_ms } else { 0 },
-                    fetched_ms: 0,
+                    caught_up_ms: if self.isr.contains(&id) { now_ms } else { NEVER },
+                    fetched_ms: NEVER,
                     leader_end: 0,
                 });
             }
@@ -141,9 +178,14 @@ impl Leadership {
         let Some(follower) = self.followers.iter_mut().find(|it| it.id == fetched.replica_id) else {
             return false;
         };
+        // Kafka: it was on its way while the broker started again, maybe with another disk.
+        if (0..follower.broker_epoch).contains(&fetched.broker_epoch) {
+            return true;
+        }
+        follower.start_offset = fetched.log_start_offset;
         if fetched.offset >= leader_end {
             follower.caught_up_ms = follower.caught_up_ms.max(now_ms);
-        } else if follower.fetched_ms > 0 && fetched.offset >= follower.leader_end {
+        } else if fetched.offset >= follower.leader_end {
             // It has what the leader had when it last asked.
             follower.caught_up_ms = follower.caught_up_ms.max(follower.fetched_ms);
         }
@@ -166,11 +208,18 @@ impl Leadership {
         if !self.has_enough(limits) {
             return high_watermark;
         }
-        let is_close = |it: &Follower| it.fetched_ms > 0 && now_ms - it.caught_up_ms <= limits.lag_max_ms;
+        let is_close =
+            |it: &Follower| it.fetched_ms != NEVER && now_ms - it.caught_up_ms <= limits.lag_max_ms;
         let counts =
             |it: &&Follower| self.is_member(it.id) || (is_close(it) && may_join(it.id, it.broker_epoch));
         let ends = self.followers.iter().filter(counts).map(|follower| follower.end_offset);
         ends.fold(leader_end, i64::min).max(high_watermark)
+    }
+
+    /// Below it no replica that is there has records any more.
+    pub fn low_watermark(&self, leader_start: i64, is_there: impl Fn(i32) -> bool) -> i64 {
+        let there = self.followers.iter().filter(|follower| is_there(follower.id));
+        there.map(|follower| follower.start_offset).fold(leader_start, i64::min)
     }
 
     /// By the larger of the sets that may hold.
@@ -223,17 +272,18 @@ impl Leadership {
         proposal
     }
 
-    /// The controller took a proposal: the same may come, or have come, by the metadata.
-    pub fn confirm(&mut self, isr: &[i32], partition_epoch: i32) {
-        if partition_epoch > self.partition_epoch {
-            self.partition_epoch = partition_epoch;
-            self.isr = isr.to_vec();
+    /// Takes in the answer to a proposal, unless the metadata was faster: then another one may be under way.
+    pub fn conclude(&mut self, proposal: &Proposal, verdict: Verdict) {
+        if (proposal.leader_epoch, proposal.partition_epoch) != (self.leader_epoch, self.partition_epoch) {
+            return;
         }
-        self.proposed = None;
-    }
-
-    /// The controller refused: what was confirmed holds.
-    pub fn give_up(&mut self) {
+        match verdict {
+            Verdict::Taken { isr, partition_epoch } => {
+                (self.isr, self.partition_epoch) = (isr, partition_epoch)
+            }
+            Verdict::Refused => {}
+            Verdict::Overtaken => return,
+        }
         self.proposed = None;
     }
 }
@@ -264,7 +314,8 @@ mod tests {
     }
 
     fn fetch(leadership: &mut Leadership, replica_id: i32, offset: i64, leader_end: i64, now_ms: i64) {
-        let fetched = Fetched { replica_id, broker_epoch: 70 + i64::from(replica_id), offset };
+        let fetched =
+            Fetched { replica_id, broker_epoch: 70 + i64::from(replica_id), offset, log_start_offset: 0 };
         assert!(leadership.fetched(fetched, leader_end, now_ms));
     }
 
@@ -279,7 +330,11 @@ mod tests {
         fetch(&mut leading, 3, 30, 50, 1500);
         assert_eq!(watermark(&leading, 5), 30);
         assert_eq!(watermark(&leading, 35), 35, "it never goes back");
-        assert!(!leading.fetched(Fetched { replica_id: 7, broker_epoch: 1, offset: 0 }, 50, 1500));
+        assert!(!leading.fetched(
+            Fetched { replica_id: 7, broker_epoch: 1, offset: 0, log_start_offset: 0 },
+            50,
+            1500
+        ));
     }
 
     #[test]
@@ -308,9 +363,37 @@ mod tests {
         assert_eq!(proposal.isr, [(1, -1), (2, -1), (3, 73)]);
         assert_eq!((proposal.leader_epoch, proposal.partition_epoch), (4, 3));
         assert_eq!(leading.expand(3, 20, anybody), None, "one at a time");
-        leading.confirm(&[1, 2, 3], 4);
+        leading.conclude(&proposal, Verdict::Taken { isr: vec![1, 2, 3], partition_epoch: 4 });
         leading.follow(&partition(&[1, 2], 3), 1600);
         assert_eq!(leading.isr(), [1, 2, 3], "older news change nothing");
+    }
+
+    #[test]
+    fn one_that_may_have_joined_is_waited_for() {
+        let watermark = |leading: &Leadership| leading.high_watermark(0, 50, LIMITS, 900_000, anybody);
+        let mut leading = Leadership::begin(&partition(&[1, 2], 3), 1, 10, 1000);
+        fetch(&mut leading, 2, 50, 50, 1500);
+        fetch(&mut leading, 3, 20, 50, 1500);
+        let first = leading.expand(3, 20, anybody).unwrap();
+        leading.conclude(&first, Verdict::of_error(ErrorCode::INVALID_UPDATE_VERSION).unwrap());
+        assert_eq!(watermark(&leading), 20, "that is also said to a request that was taken, and sent again");
+        leading.follow(&partition(&[1, 2], 4), 1600);
+        assert_eq!(watermark(&leading), 50);
+        leading.expand(3, 20, anybody).unwrap();
+        leading.conclude(&first, Verdict::Refused);
+        assert_eq!(watermark(&leading), 20, "a late answer says nothing of the next proposal");
+    }
+
+    #[test]
+    fn a_fetch_from_before_a_restart_counts_for_nothing() {
+        let mut leading = Leadership::begin(&partition(&[1, 2], 3), 1, 10, 1000);
+        fetch(&mut leading, 2, 20, 50, 1500);
+        leading.fetched(
+            Fetched { replica_id: 2, broker_epoch: 1, offset: 50, log_start_offset: 0 },
+            50,
+            1600,
+        );
+        assert_eq!(leading.high_watermark(0, 50, LIMITS, 1700, anybody), 20);
     }
 
     #[test]
@@ -328,9 +411,9 @@ mod tests {
             20,
             "it may still be in the set"
         );
-        leading.give_up();
+        leading.conclude(&shrunk, Verdict::Refused);
         assert!(leading.shrink(90, LIMITS, 31_001).is_some());
-        leading.confirm(&[1, 2], 1);
+        leading.conclude(&shrunk, Verdict::Taken { isr: vec![1, 2], partition_epoch: 1 });
         assert_eq!(leading.high_watermark(20, 90, LIMITS, 31_001, |_, _| false), 50);
         // An idle partition never loses one that has it all.
         fetch(&mut leading, 2, 90, 90, 32_000);

@@ -81,7 +81,6 @@ const TIMESTAMPS: Valid = OneOf(&["CreateTime", "LogAppendTime"]);
 
 const ZERO_FILLED: Standing = Accepted("segments are always reserved ahead; appends never extend a file");
 const FLUSHED: Standing = Accepted("the broker's `durability` decides, for every write");
-const BY_FOLLOWER: Standing = Accepted("followers hold themselves back, by their own setting");
 
 /// Sorted by when Kafka checks them: of several bad values in a request, the first here is the one reported.
 #[rustfmt::skip]
@@ -141,7 +140,7 @@ pub const TOPIC_SETTINGS: &[TopicSetting] = &[
         "How far behind the broker's clock a producer's timestamp may be."),
     topic("message.timestamp.after.max.ms", Long, Text("3600000"), AtLeast(0), Honoured, &[same("log.message.timestamp.after.max.ms", "3600000")],
         "How far ahead of the broker's clock a producer's timestamp may be."),
-    topic("leader.replication.throttled.replicas", List, Text(""), ThrottledReplicas, BY_FOLLOWER, &[],
+    topic("leader.replication.throttled.replicas", List, Text(""), ThrottledReplicas, Honoured, &[],
         "Replicas whose leader sends no faster than its throttle, as partition:broker pairs, or * for all."),
     topic("follower.replication.throttled.replicas", List, Text(""), ThrottledReplicas, Honoured, &[],
         "Replicas that fetch no faster than their throttle, as partition:broker pairs, or * for all."),

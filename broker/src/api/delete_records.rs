@@ -1,10 +1,11 @@
 //! DeleteRecords (21), versions 0-2.
 //!
 //! Moves the log start offset (KIP-107); -1 stands for the high watermark. Internal topics refuse, and those that are only
-//! compacted.
+//! compacted. The answer comes when all replicas that are there have followed.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use cluster::access::{Operation, Resource};
 use cluster::controller::is_internal_topic;
@@ -21,6 +22,8 @@ use crate::shard::{PartitionId, Shard};
 
 /// Stands for the high watermark.
 const TO_HIGH_WATERMARK: i64 = -1;
+/// Followers say where they begin with their next fetch but one.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DeleteRecordsRequest>) -> Reply {
     let (header, asked) = (request.header, request.body);
@@ -28,6 +31,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
         return refused;
     }
     let rights = shard.rights(caller, header.key);
+    let deadline_ns = host().now_ns() + u64::try_from(asked.timeout_ms).unwrap_or(0) * 1_000_000;
     let mut answer = DeleteRecordsResponse::default();
     let (mut works, mut places) = (Vec::new(), Vec::new());
     for (topic_at, (name, topic)) in last_of_each(asked).into_iter().enumerate() {
@@ -41,7 +45,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
                     result.error_code = ErrorCode::INVALID_TOPIC_EXCEPTION.0;
                 }
                 Ok(id) => {
-                    works.push((id, partition));
+                    works.push((id, partition.offset));
                     places.push((topic_at, at));
                 }
                 Err(error) => result.error_code = error.0,
@@ -50,10 +54,13 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
         }
         answer.topics.push(DeleteRecordsTopicResult { name, partitions });
     }
+    let ids: Vec<PartitionId> = works.iter().map(|(id, _)| *id).collect();
     let deleting = shard.scatter(works, delete);
     let shard = shard.clone();
     Reply::Later(Box::pin(async move {
-        for ((topic, at), result) in places.into_iter().zip(deleting.await) {
+        let deleted = ids.into_iter().zip(deleting.await).map(|(id, offset)| (id, (offset, deadline_ns)));
+        let results = shard.scatter(deleted.collect(), wait_for_replicas).await;
+        for ((topic, at), result) in places.into_iter().zip(results) {
             answer.topics[topic].partitions[at] = result;
         }
         forget_what_was_read_before(&shard).await;
@@ -84,29 +91,36 @@ fn refused(partition_index: i32, error: ErrorCode) -> DeleteRecordsPartitionResu
     DeleteRecordsPartitionResult { partition_index, low_watermark: -1, error_code: error.0 }
 }
 
-fn delete(
-    shard: &Rc<Shard>,
-    id: PartitionId,
-    asked: DeleteRecordsPartition,
-) -> LocalFuture<'static, DeleteRecordsPartitionResult> {
+fn delete(shard: &Rc<Shard>, id: PartitionId, offset: i64) -> LocalFuture<'static, Result<i64, ErrorCode>> {
     let partition = shard.partition(id);
-    Box::pin(async move {
-        let done = match partition {
-            Ok(partition) => delete_before(&partition, asked.offset).await,
-            Err(error) => Err(error),
-        };
-        match done {
-            Ok(low_watermark) => DeleteRecordsPartitionResult {
-                partition_index: asked.partition_index,
-                low_watermark,
-                error_code: 0,
-            },
-            Err(error) => refused(asked.partition_index, error),
-        }
-    })
+    Box::pin(async move { delete_before(&partition?, offset).await })
 }
 
-/// The new log start offset.
+/// Else the records would be back when another one leads.
+fn wait_for_replicas(
+    shard: &Rc<Shard>,
+    id: PartitionId,
+    (offset, deadline_ns): (Result<i64, ErrorCode>, u64),
+) -> LocalFuture<'static, DeleteRecordsPartitionResult> {
+    let shard = shard.clone();
+    let waiting = async move {
+        loop {
+            let (offset, partition) = (offset?, shard.partition(id)?);
+            let log = partition.opened().await.map_err(|error| error_code(&error))?;
+            partition.check_led()?;
+            let low_watermark = partition.low_watermark(&log);
+            if low_watermark >= offset || host().now_ns() >= deadline_ns || shard.is_closing() {
+                let error =
+                    if low_watermark >= offset { ErrorCode::NONE } else { ErrorCode::REQUEST_TIMED_OUT };
+                return Ok(DeleteRecordsPartitionResult { low_watermark, ..refused(id.index, error) });
+            }
+            host().sleep(LOOK_EVERY).await;
+        }
+    };
+    Box::pin(async move { waiting.await.unwrap_or_else(|error| refused(id.index, error)) })
+}
+
+/// Says which offset was meant.
 async fn delete_before(partition: &Rc<Partition>, offset: i64) -> Result<i64, ErrorCode> {
     if !partition.settings.borrow().config.cleanup_delete {
         return Err(ErrorCode::POLICY_VIOLATION);
@@ -118,7 +132,7 @@ async fn delete_before(partition: &Rc<Partition>, offset: i64) -> Result<i64, Er
     if offset < 0 || offset > high_watermark {
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
     }
-    let start_offset = log.delete_before(offset, host().wall_ms()).map_err(|error| error_code(&error))?;
+    log.delete_before(offset, host().wall_ms()).map_err(|error| error_code(&error))?;
     partition.upkeep(&log);
-    Ok(start_offset)
+    Ok(offset)
 }

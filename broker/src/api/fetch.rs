@@ -27,6 +27,7 @@ use crate::shard::Shard;
 use crate::shard::access::Rights;
 use crate::shard::fetch_sessions::{self, Asked, Key, Plan, Said, Told, TopicRef, Wanted};
 use crate::shard::reads::{Goal, Read, has_enough};
+use crate::shard::throttles::Side;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
     let (header, client_id, body) = (request.header, request.client_id, request.body);
@@ -34,7 +35,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         Ok(asked) => asked,
         Err(error) => return Reply::Close(Reason::Undecodable(error)),
     };
-    let limits = Limits::of(&asked, bytes_max(shard, caller, &client_id, asked.replica_id));
+    let limits = Limits::of(&asked, header.version, bytes_max(shard, caller, &client_id, asked.replica_id));
     // Kafka: who says no rack is served by the leader.
     let rack = Some(asked.rack_id).filter(|rack| !rack.is_empty() && shard.config.replication.serves_near);
     let rack = rack.map(|rack| String::from_utf8_lossy(rack).into_owned());
@@ -93,6 +94,8 @@ fn is_there(shard: &Shard, key: &Key) -> bool {
 struct Limits {
     isolation_is_known: bool,
     committed: bool,
+    /// Kafka: before version 11 a client does not know that it may read from a follower.
+    needs_leader: bool,
     /// A broker with a replica, and the epoch of its registration.
     follower: Option<(i32, i64)>,
     bytes_min: usize,
@@ -102,10 +105,11 @@ struct Limits {
 }
 
 impl Limits {
-    fn of(asked: &FetchRequestView<'_>, bytes_max: i32) -> Self {
+    fn of(asked: &FetchRequestView<'_>, version: i16, bytes_max: i32) -> Self {
         let bytes_max = asked.max_bytes.min(bytes_max);
         Self {
             isolation_is_known: matches!(asked.isolation_level, 0 | 1),
+            needs_leader: version < 11,
             committed: asked.isolation_level == 1,
             follower: (asked.replica_id >= 0).then_some((asked.replica_id, asked.replica_epoch)),
             bytes_min: usize::try_from(asked.min_bytes.min(bytes_max)).unwrap_or(0),
@@ -222,6 +226,11 @@ async fn fetch(
         keep_within(&mut found, plan, bytes_max);
         let is_over = host().now_ns() >= goal.deadline_ns || left.client_has_gone() || shard.is_closing();
         if is_over || says_enough(&found, limits) {
+            if let Some((follower, _)) = limits.follower {
+                for (read, at) in reads.iter().zip(places) {
+                    shard.count_throttled(Side::Leader, read.id, follower, found[at].bytes);
+                }
+            }
             return found;
         }
     }
@@ -250,6 +259,9 @@ fn prepare(
             false => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
         };
         found.push(match is_found {
+            Ok(id) if limits.needs_leader && shard.led_elsewhere(id).is_some() => {
+                Found::refused(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+            }
             Ok(id) => {
                 let ask = Ask {
                     offset: wanted.offset,
@@ -259,7 +271,11 @@ fn prepare(
                         replica_id,
                         broker_epoch,
                         offset: wanted.offset,
+                        log_start_offset: wanted.log_start_offset,
                     }),
+                    is_throttled: limits
+                        .follower
+                        .is_some_and(|(it, _)| shard.is_throttled(Side::Leader, id, it)),
                     committed: limits.committed,
                     near: rack.and_then(|rack| shard.nearer(id, rack)).unwrap_or(-1),
                 };

@@ -144,7 +144,7 @@ pub(crate) const OF_THE_AUTHORIZER: &[&str] = &["super.users", "allow.everyone.i
 // Why a setting has no effect here.
 const EMBEDDED: &str =
     "controllers go by it: the one in this process is alone, and other nodes have their own";
-const UNTHROTTLED: &str = "replication is not throttled yet";
+const BY_THE_SECOND: &str = "a throttle of replicas holds from second to second";
 const PATIENT: &str = "each request to another node has a time of its own";
 const CORES: &str = "cores take the place of thread pools and their queues";
 const KERNEL: &str = "the kernel sizes the buffers of sockets";

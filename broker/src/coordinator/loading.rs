@@ -4,10 +4,11 @@ use std::rc::Rc;
 
 use cluster::machine::Machine;
 use reactor::host;
+use storage::Error;
 use storage::disk::Class;
-use storage::log::Log;
+use storage::log::{AppendError, Log};
 
-use super::{Coordinator, NotWritten, Ready, State, append};
+use super::{Coordinator, NotWritten, RETRY, Ready, State, append};
 use crate::partition::records::{Found, Placed, ReadError, each_record};
 
 /// Why a partition's machine does not run.
@@ -19,6 +20,17 @@ enum LoadError<D: std::error::Error> {
     Record { offset: i64, why: D },
     #[error("{0}")]
     Append(#[from] NotWritten),
+}
+
+impl<D: std::error::Error> LoadError<D> {
+    /// Such as a disk without room.
+    fn passes(&self) -> bool {
+        match self {
+            Self::Read(ReadError::Log(error))
+            | Self::Append(NotWritten::Log(AppendError::Storage(error))) => error.passes(),
+            _ => false,
+        }
+    }
 }
 
 impl<M: Machine + 'static> Coordinator<M> {
@@ -35,7 +47,15 @@ impl<M: Machine + 'static> Coordinator<M> {
                         tracing::debug!(partition = %this.partition.dir(), took_ms, "{} are read", M::SUBJECT);
                         this.loaded(ready);
                     }
+                    Err(_) if this.is_closed() => {}
+                    Err(error) if error.passes() => {
+                        host().sleep(RETRY).await;
+                        this.load();
+                    }
                     Err(error) => {
+                        if let LoadError::Read(ReadError::Log(error)) = &error {
+                            this.partition.repair_if_damaged(error);
+                        }
                         tracing::error!(partition = %this.partition.dir(), %error, "{} cannot be read; they are not served", M::SUBJECT);
                         this.close();
                     }
@@ -46,6 +66,8 @@ impl<M: Machine + 'static> Coordinator<M> {
 
     async fn read(self: &Rc<Self>) -> Result<Ready<M>, LoadError<M::Damage>> {
         let log = self.partition.opened().await.map_err(ReadError::Log)?;
+        // Order: only what is durable is read, and who followed until just now has more. If it fails, it is not there.
+        let _ = log.durable(log.end_offset()).await;
         let mut machine = M::new(self.settings.clone());
         each_record(&log, |found| match found {
             Found::Record(placed) => take_in(&mut machine, &placed),
@@ -55,6 +77,10 @@ impl<M: Machine + 'static> Coordinator<M> {
             }
         })
         .await?;
+        // Others may have led meanwhile, and this broker may lead again: what was read is no ground to write on.
+        if self.is_closed() {
+            return Err(ReadError::Log(Error::Fenced("it was given up".to_owned())).into());
+        }
         self.begin(machine, log)
     }
 

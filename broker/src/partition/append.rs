@@ -142,7 +142,7 @@ impl Partition {
                 let batch = judged.map_err(|refusal| Outcome::from(refusal).of(&log))?;
                 // It may have moved meanwhile.
                 log = self.opened().await.map_err(|error| Outcome::refused(error_code(&error)))?;
-                self.check_leads(by_all)?;
+                self.check_leads(&log, by_all)?;
                 self.append_judged(&log, &batch)?
             }
         };
@@ -150,16 +150,16 @@ impl Partition {
     }
 
     /// Whether this broker may take records, and there are enough others for those that all are to have.
-    fn check_leads(&self, by_all: bool) -> Result<(), Outcome> {
+    fn check_leads(&self, log: &Log, by_all: bool) -> Result<(), Outcome> {
         self.check_led().map_err(Outcome::refused)?;
         if by_all && !self.has_enough_in_sync() {
-            return Err(Outcome::refused(ErrorCode::NOT_ENOUGH_REPLICAS));
+            return Err(Outcome::refused(ErrorCode::NOT_ENOUGH_REPLICAS).of(log));
         }
         Ok(())
     }
 
     fn append_to(self: &Rc<Self>, log: &Rc<Log>, produced: &Produced) -> Result<Appended, Stopped> {
-        self.check_leads(produced.by_all)?;
+        self.check_leads(log, produced.by_all)?;
         let batch = only_batch(&produced.records, produced.version).map_err(Outcome::from)?;
         let unpacked_bytes_max = batch.batch_len().saturating_mul(UNPACK_FACTOR).max(UNPACKED_BYTES_MIN);
         let rules = Rules { unpacked_bytes_max, ..self.settings.borrow().rules };
@@ -254,7 +254,7 @@ fn refused(error: &AppendError, log: &Log) -> Outcome {
     Outcome { message: Some(error.to_string()), ..Outcome::refused(code) }.of(log)
 }
 
-pub(super) fn refusal_code(error: &AppendError) -> ErrorCode {
+pub(crate) fn refusal_code(error: &AppendError) -> ErrorCode {
     match error {
         AppendError::OutOfOrderSequence => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
         AppendError::InvalidProducerEpoch => ErrorCode::INVALID_PRODUCER_EPOCH,

@@ -30,28 +30,30 @@ pub(crate) enum Cut {
 }
 
 impl Partition {
-    /// Where a follower goes on.
-    pub(crate) fn wanted(&self, log: &Log) -> Wanted {
-        Wanted {
+    /// Where a follower goes on. None unless all that it has is on stable storage, for that is what a leader takes it to mean.
+    pub(crate) fn wanted(&self) -> Option<Wanted> {
+        let log = self.log().filter(|log| log.durable_offset() == log.end_offset())?;
+        let follows = !self.is_led.get() && !self.is_cut.get() && !self.is_given_up.get();
+        follows.then(|| Wanted {
             leader_epoch: self.leader_epoch.get(),
             offset: log.end_offset(),
             last_epoch: log.latest_epoch().unwrap_or(-1),
             log_start_offset: log.start_offset(),
-        }
+        })
     }
 
-    /// Takes in what a leader gave to whoever asked from an offset on. True: there is something to write. `Err` says why it cannot be
-    /// taken now.
+    /// The log, if an answer still fits it. While that was on its way others may have led, or the log was cut or made anew.
+    pub(crate) fn log_as_asked(&self, asked: Wanted) -> Option<Rc<Log>> {
+        let now = self.wanted()?;
+        self.log().filter(|_| (now.leader_epoch, now.offset) == (asked.leader_epoch, asked.offset))
+    }
+
+    /// Takes in what a leader gave. `Err` says why it cannot be taken now.
     pub(crate) async fn take_fetched(
         self: &Rc<Self>,
+        log: Rc<Log>,
         found: &FetchedPartition<'_>,
-        asked_offset: i64,
-    ) -> Result<bool, String> {
-        let log = self.opened().await.map_err(|error| error.to_string())?;
-        // It was made anew, or cut, while the answer was on its way: what lies between would be missing for ever.
-        if log.end_offset() != asked_offset {
-            return Ok(false);
-        }
+    ) -> Result<(), String> {
         if let Some(diverging) = found.diverging_epoch {
             let offset = common_end(&log, diverging);
             if offset < log.end_offset() {
@@ -62,20 +64,24 @@ impl Partition {
             if log.latest_epoch().is_none_or(|epoch| epoch == diverging.epoch) {
                 self.hear_high_watermark(found.high_watermark);
             }
-            return Ok(false);
+            return Ok(());
         }
-        let has_grown = self.append_fetched(&log, found.records.unwrap_or_default())?;
+        let appended = append_fetched(&log, found.records.unwrap_or_default());
+        if log.needs_flush() {
+            self.flush(&log);
+        }
+        appended?;
         if found.log_start_offset > log.start_offset() {
             let start = found.log_start_offset.min(log.durable_offset());
             log.delete_before(start, host().wall_ms()).map_err(|error| error.to_string())?;
             self.upkeep(&log);
         }
         self.hear_high_watermark(found.high_watermark);
-        Ok(has_grown)
+        Ok(())
     }
 
     /// Nothing is appended meanwhile, even if this broker is to lead from now on.
-    pub(crate) async fn cut(&self, log: &Rc<Log>, cut: Cut) -> Result<(), Error> {
+    pub(crate) async fn cut(self: &Rc<Self>, log: &Rc<Log>, cut: Cut) -> Result<(), Error> {
         self.is_cut.set(true);
         let done = match cut {
             Cut::To(offset) => log.truncate(offset).await,
@@ -86,37 +92,32 @@ impl Partition {
         if self.is_led.get() {
             self.begin_to_lead(log);
         }
-        done
+        done.inspect_err(|error| self.repair_if_damaged(error))
     }
 
-    fn append_fetched(self: &Rc<Self>, log: &Rc<Log>, records: &[u8]) -> Result<bool, String> {
-        let end_offset = log.end_offset();
-        for batch in batches(records) {
-            // The last one may be cut short.
-            let Ok(batch) = batch else { break };
-            batch.verify_crc().map_err(|error| error.to_string())?;
-            let stamp = Stamp { leader_epoch: -1, log_append_time: None, offsets: Offsets::Keep };
-            match log.append(batch.bytes(), stamp, host().wall_ms()) {
-                Ok(_) => {}
-                // The answer may begin within a batch that is here.
-                Err(AppendError::NotNext { .. }) if batch.last_offset() < log.end_offset() => {}
-                Err(error) => return Err(error.to_string()),
-            }
-        }
-        if log.needs_flush() {
-            self.flush(log);
-        }
-        Ok(log.end_offset() > end_offset)
-    }
-
-    /// Waits until all that was taken in is on stable storage, or never will be.
+    /// Waits until the log is open and all that was taken in is on stable storage, or that has failed.
     pub(crate) async fn until_written(self: &Rc<Self>) {
-        if let Some(log) = self.log() {
-            // What went wrong the next fetch finds out.
-            let _ = log.durable(log.end_offset()).await;
+        if let Ok(log) = self.opened().await
+            && log.durable(log.end_offset()).await.is_ok()
+        {
+            self.advance();
         }
-        self.advance();
     }
+}
+
+fn append_fetched(log: &Rc<Log>, records: &[u8]) -> Result<(), String> {
+    for batch in batches(records) {
+        let batch = batch.map_err(|error| error.to_string())?;
+        batch.verify_crc().map_err(|error| error.to_string())?;
+        let stamp = Stamp { leader_epoch: -1, log_append_time: None, offsets: Offsets::Keep };
+        match log.append(batch.bytes(), stamp, host().wall_ms()) {
+            Ok(_) => {}
+            // The answer may begin within a batch that is here.
+            Err(AppendError::NotNext { .. }) if batch.last_offset() < log.end_offset() => {}
+            Err(error) => return Err(error.to_string()),
+        }
+    }
+    Ok(())
 }
 
 /// Up to where two histories are the same, as far as one answer tells. Kafka: where this log does not know the epoch that the leader names,

@@ -25,6 +25,8 @@ pub(crate) struct Ask {
     pub(crate) last_fetched_epoch: i32,
     /// By a broker that holds a replica, or says so.
     pub(crate) follower: Option<Fetched>,
+    /// That broker is told how things stand, and gets no records now.
+    pub(crate) is_throttled: bool,
     /// Only records of no open or aborted transaction.
     pub(crate) committed: bool,
     /// Another broker whose copy is nearer to the reader; -1 for none.
@@ -199,7 +201,7 @@ impl Partition {
         if ask.near >= 0 && self.has_follower_at(ask.near, ask.offset) {
             return Found { preferred: ask.near, ..found };
         }
-        let end = found.end_for(&ask);
+        let end = if ask.is_throttled { ask.offset } else { found.end_for(&ask) };
         let read = async {
             let slices = read_log(&self, &log, ask.offset, end, bytes_max, first).await?;
             let aborted =
@@ -223,6 +225,10 @@ impl Partition {
     /// Takes in how far a broker is that follows.
     fn serve_follower(self: &Rc<Self>, log: &Log, fetched: Fetched) -> Result<(), ErrorCode> {
         self.check_led()?;
+        // Who is beyond the end has other records, not all of these.
+        if fetched.offset > log.end_offset() && !self.is_alone() {
+            return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
+        }
         if let Some(proposal) = self.fetched_by(log, fetched)? {
             (self.home().cluster.propose_isr)(self.clone(), proposal);
         }
@@ -230,9 +236,12 @@ impl Partition {
     }
 
     /// What a reader hears whose read failed. Unless the log is closed or gone, whoever runs the broker hears of it, too.
-    pub(crate) async fn unreadable(&self, log: &Rc<Log>, error: &Error) -> ErrorCode {
+    pub(crate) async fn unreadable(self: &Rc<Self>, log: &Rc<Log>, error: &Error) -> ErrorCode {
         let is_open = self.log().is_some_and(|now| Rc::ptr_eq(&now, log));
         let is_fault = matches!(error, Error::Io { .. } | Error::Short { .. } | Error::Corrupt { .. });
+        if is_open {
+            self.repair_if_damaged(error);
+        }
         let home = self.home();
         // Of a directory that fails, one line tells of all its logs.
         if is_open && is_fault && home.may_tell_of_shortage() && !home.fails().await {
@@ -310,7 +319,7 @@ impl Future for Growth {
 
 /// Whole batches below `end`.
 async fn read_log(
-    partition: &Partition,
+    partition: &Rc<Partition>,
     log: &Rc<Log>,
     offset: i64,
     end: i64,
@@ -342,7 +351,7 @@ async fn read_log(
 
 /// The aborted transactions that a reader has to leave out of what was read from `offset` on.
 async fn aborted_in(
-    partition: &Partition,
+    partition: &Rc<Partition>,
     log: &Rc<Log>,
     offset: i64,
     slices: &Slices,
@@ -432,6 +441,7 @@ mod tests {
             leader_epoch: -1,
             last_fetched_epoch: 4,
             follower: None,
+            is_throttled: false,
             committed: false,
             near: -1,
         };

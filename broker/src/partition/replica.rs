@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use cluster::metadata::{Image, Partition as Registered};
-use cluster::replication::{Fetched, Leadership, Limits, Proposal};
+use cluster::replication::{Fetched, Leadership, Limits, Proposal, Verdict};
 use protocol::error_code::ErrorCode;
-use reactor::host;
 use storage::Error;
 use storage::disk::LocalFuture;
 use storage::log::Log;
 
 use super::{Partition, error_code};
+use crate::patience::now_ms;
 use crate::promise::{Promise, promise};
 
 /// Of a partition that has, or may get, other copies.
@@ -129,7 +129,7 @@ impl Partition {
             let leadership = log.map(|log| self.leadership(&log, registered, node_id));
             *replica.role.borrow_mut() = Role::Leader(leadership);
         } else if let Role::Leader(Some(leadership)) = &mut *replica.role.borrow_mut() {
-            leadership.follow(registered, host().wall_ms());
+            leadership.follow(registered, now_ms());
         }
         if was_led && (!is_led || is_new_epoch) {
             replica.fail_waiting(ErrorCode::NOT_LEADER_OR_FOLLOWER);
@@ -158,7 +158,7 @@ impl Partition {
     }
 
     fn leadership(&self, log: &Log, registered: &Registered, node_id: i32) -> Box<Leadership> {
-        Box::new(Leadership::begin(registered, node_id, log.end_offset(), host().wall_ms()))
+        Box::new(Leadership::begin(registered, node_id, log.end_offset(), now_ms()))
     }
 
     /// The log is open: whoever leads begins to do so.
@@ -189,7 +189,32 @@ impl Partition {
     pub(crate) fn high_watermark(&self, log: &Log) -> i64 {
         match &*self.replica.borrow() {
             None => log.durable_offset(),
-            Some(replica) => replica.high_watermark.get().min(log.durable_offset()),
+            Some(replica) => replica.high_watermark.get().max(log.start_offset()).min(log.durable_offset()),
+        }
+    }
+
+    /// Below it no copy has records any more, of brokers that are there.
+    pub(crate) fn low_watermark(&self, log: &Log) -> i64 {
+        let Some(replica) = self.replica.borrow().clone() else { return log.start_offset() };
+        let (role, image) = (replica.role.borrow(), replica.image.borrow());
+        let Role::Leader(Some(leadership)) = &*role else { return -1 };
+        let is_there = |id| image.brokers.get(&id).is_some_and(|broker| !broker.is_fenced);
+        leadership.low_watermark(log.start_offset(), is_there)
+    }
+
+    /// It is followed, and has all that its leader last said everybody has.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        let (Some(replica), Some(log)) = (self.replica.borrow().clone(), self.log()) else { return false };
+        let role = replica.role.borrow();
+        matches!(&*role, Role::Follower { leaders } if (0..=log.durable_offset()).contains(leaders))
+    }
+
+    /// Something could not be read. Unless nobody else is in sync: then what is sound of this copy is the best there is.
+    pub(crate) fn repair_if_damaged(self: &Rc<Self>, error: &Error) {
+        let Some(replica) = self.replica.borrow().clone() else { return };
+        let is_only = matches!(&*replica.role.borrow(), Role::Leader(Some(it)) if it.isr().len() < 2);
+        if !is_only && matches!(error, Error::Corrupt { .. } | Error::Short { .. }) {
+            (self.home().cluster.repair)(self.clone());
         }
     }
 
@@ -261,7 +286,7 @@ impl Partition {
         let end = log.durable_offset();
         let now = match &*replica.role.borrow() {
             Role::Leader(Some(leadership)) => {
-                let (limits, now_ms) = (self.limits_of(&replica), host().wall_ms());
+                let (limits, now_ms) = (self.limits_of(&replica), now_ms());
                 leadership.high_watermark(before, end, limits, now_ms, replica.may_join())
             }
             Role::Leader(None) => before,
@@ -300,13 +325,18 @@ impl Partition {
         let Some(replica) = self.replica.borrow().clone() else {
             return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
         };
+        // Kafka: it was on its way while that broker started again.
+        let epoch = replica.image.borrow().brokers.get(&fetched.replica_id).map_or(-1, |it| it.epoch);
+        if (0..epoch).contains(&fetched.broker_epoch) {
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
         let proposal = {
             let mut role = replica.role.borrow_mut();
             let Role::Leader(Some(leadership)) = &mut *role else {
                 return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
             };
             // Kafka: who is no replica is told that it knows more than the leader.
-            if !leadership.fetched(fetched, log.durable_offset(), host().wall_ms()) {
+            if !leadership.fetched(fetched, log.durable_offset(), now_ms()) {
                 return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
             }
             leadership.expand(fetched.replica_id, replica.high_watermark.get(), replica.may_join())
@@ -327,19 +357,14 @@ impl Partition {
         let (replica, log) = (self.replica.borrow().clone()?, self.log()?);
         let mut role = replica.role.borrow_mut();
         let Role::Leader(Some(leadership)) = &mut *role else { return None };
-        leadership.shrink(log.durable_offset(), self.limits_of(&replica), host().wall_ms())
+        leadership.shrink(log.durable_offset(), self.limits_of(&replica), now_ms())
     }
 
-    /// What the controller said to a proposal: the replicas in sync and the partition's epoch, or that it is not to be.
-    pub(crate) fn conclude(&self, leader_epoch: i32, decided: Option<(Vec<i32>, i32)>) {
+    /// What the controller said to a proposal.
+    pub(crate) fn conclude(&self, proposal: &Proposal, verdict: Verdict) {
         let Some(replica) = self.replica.borrow().clone() else { return };
-        if let Role::Leader(Some(leadership)) = &mut *replica.role.borrow_mut()
-            && leadership.leader_epoch == leader_epoch
-        {
-            match decided {
-                Some((isr, partition_epoch)) => leadership.confirm(&isr, partition_epoch),
-                None => leadership.give_up(),
-            }
+        if let Role::Leader(Some(leadership)) = &mut *replica.role.borrow_mut() {
+            leadership.conclude(proposal, verdict);
         }
         self.advance();
     }

@@ -6,9 +6,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::machine::ProducerEpoch;
 use cluster::metadata::NO_LEADER;
-use cluster::transactions::{AddPartitions, Transactions};
+use cluster::transactions::{AddPartitions, Partitions, Transactions};
 use protocol::error_code::ErrorCode;
 use protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
@@ -18,16 +17,25 @@ use protocol::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, Message, WriteTxnMarkersRequest,
     WriteTxnMarkersResponse,
 };
-use tokio::sync::Mutex;
+use tokio::sync::Semaphore;
 
 use super::{PartitionId, Shard};
 use crate::partition::transactions::Marker;
+use crate::patience::within;
 use crate::peer::Peer;
 
-/// Connections to other brokers, by their ids: one request at a time on each.
+/// Connections to other brokers, by their ids and the API: a new transaction waits at its coordinator until the one before is over, so
+/// markers must never wait behind it.
 #[derive(Default)]
-pub(crate) struct Brokers(RefCell<BTreeMap<i32, Rc<Mutex<Option<Peer>>>>>);
+pub(crate) struct Brokers(RefCell<BTreeMap<(i32, &'static str), Rc<Peers>>>);
 
+/// One request at a time on each, and each waits for replicas.
+struct Peers {
+    idle: RefCell<Vec<Peer>>,
+    turns: Semaphore,
+}
+
+const PEERS_MAX: usize = 8;
 const PATIENCE: Duration = Duration::from_secs(5);
 /// transaction.version in which each transaction has an epoch of its own.
 const RAISES_EPOCH: i8 = 2;
@@ -35,18 +43,20 @@ const RAISES_EPOCH: i8 = 2;
 impl Shard {
     async fn ask_broker<Q: Message, A: Message>(&self, id: i32, request: &Q) -> Option<A> {
         let address = self.address_of(id)?;
-        let slot = self.brokers.0.borrow_mut().entry(id).or_default().clone();
-        let mut slot = slot.lock().await;
-        let peer = slot.take().filter(|peer| *peer.address() == address);
+        let none = || Rc::new(Peers { idle: RefCell::default(), turns: Semaphore::new(PEERS_MAX) });
+        let peers = self.brokers.0.borrow_mut().entry((id, Q::NAME)).or_insert_with(none).clone();
+        let _turn = within(PATIENCE, peers.turns.acquire()).await?;
+        let peer = peers.idle.borrow_mut().pop().filter(|peer| *peer.address() == address);
         let client_id = || format!("broker-{}", self.config.node_id);
         let mut peer = peer.unwrap_or_else(|| Peer::new(address, client_id(), &self.credentials.borrow()));
         match peer.ask(request, PATIENCE).await {
             Ok(answer) => {
-                *slot = Some(peer);
+                peers.idle.borrow_mut().push(peer);
                 Some(answer)
             }
             Err(error) => {
                 tracing::debug!(broker = id, %error, "another broker is not heard");
+                peers.idle.take();
                 None
             }
         }
@@ -119,40 +129,38 @@ impl Shard {
         request.partitions.iter().map(error).collect()
     }
 
-    /// Has another broker end a transaction in partitions that it leads; which of them did not take it.
+    /// Has another broker end transactions in partitions that it leads. What it said, by producer, topic and partition.
     pub(super) async fn end_elsewhere(
         &self,
         broker: i32,
-        marker: Marker,
-        partitions: Vec<(String, i32)>,
-    ) -> Vec<(String, i32, ErrorCode)> {
-        let Marker { producer: ProducerEpoch { producer_id, epoch }, is_commit, coordinator_epoch, .. } =
-            marker;
-        let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-        for (topic, index) in &partitions {
-            topics.entry(topic.clone()).or_default().push(*index);
+        markers: impl Iterator<Item = &(Marker, Partitions)>,
+    ) -> BTreeMap<(i64, String, i32), ErrorCode> {
+        let request = WriteTxnMarkersRequest { markers: markers.map(writable).collect() };
+        let answer = self.ask_broker::<_, WriteTxnMarkersResponse>(broker, &request).await;
+        let mut told = BTreeMap::new();
+        for marker in answer.unwrap_or_default().markers {
+            for topic in marker.topics {
+                for it in topic.partitions {
+                    let place = (marker.producer_id, topic.name.clone(), it.partition_index);
+                    told.insert(place, ErrorCode(it.error_code));
+                }
+            }
         }
-        let topic = |(name, partition_indexes)| WritableTxnMarkerTopic { name, partition_indexes };
-        let written = WritableTxnMarker {
-            producer_id,
-            producer_epoch: epoch,
-            transaction_result: is_commit,
-            topics: topics.into_iter().map(topic).collect(),
-            coordinator_epoch,
-            transaction_version: if marker.raises_epoch { RAISES_EPOCH } else { 0 },
-        };
-        let request = WriteTxnMarkersRequest { markers: vec![written] };
-        let Some(answer) = self.ask_broker::<_, WriteTxnMarkersResponse>(broker, &request).await else {
-            let unheard = |(topic, index)| (topic, index, ErrorCode::COORDINATOR_NOT_AVAILABLE);
-            return partitions.into_iter().map(unheard).collect();
-        };
-        let told = answer.markers.into_iter().flat_map(|marker| marker.topics).flat_map(|topic| {
-            let name = topic.name;
-            topic
-                .partitions
-                .into_iter()
-                .map(move |it| (name.clone(), it.partition_index, ErrorCode(it.error_code)))
-        });
-        told.filter(|(_, _, error)| error.is_err()).collect()
+        told
+    }
+}
+
+fn writable((marker, partitions): &(Marker, Partitions)) -> WritableTxnMarker {
+    let topics = partitions.iter().map(|(name, indexes)| WritableTxnMarkerTopic {
+        name: name.to_string(),
+        partition_indexes: indexes.iter().copied().collect(),
+    });
+    WritableTxnMarker {
+        producer_id: marker.producer.producer_id,
+        producer_epoch: marker.producer.epoch,
+        transaction_result: marker.is_commit,
+        topics: topics.collect(),
+        coordinator_epoch: marker.coordinator_epoch,
+        transaction_version: if marker.raises_epoch { RAISES_EPOCH } else { 0 },
     }
 }

@@ -181,9 +181,14 @@ fn candidate(shard: &Shard, home: &Home, folder: &str, entry: &Entry) -> Option<
     }
     let facts = match partition.and_then(|partition| Some((partition.log()?, partition))) {
         Some((log, partition)) => {
-            log.replicated_up_to(partition.high_watermark(&log));
-            log.compaction_facts()
+            let stable_offset = log.last_stable_offset(partition.high_watermark(&log));
+            let mut facts = log.compaction_facts();
+            // What other replicas lack may be cut off yet, and must not have taken the place of anything.
+            facts.stable_offset = facts.stable_offset.min(stable_offset);
+            facts
         }
+        // Their fetches open it.
+        None if shard.registered(id)?.replicas.len() > 1 => return None,
         None => entry.compaction_facts(),
     };
     let checkpoint = home.cleaned.borrow().get(folder).copied().unwrap_or(0);

@@ -14,17 +14,17 @@ use protocol::topic_key::TopicKey;
 use reactor::host;
 use storage::disk::Class;
 
+use super::throttles::Side;
 use super::{PartitionId, Shard};
 use crate::config::membership::Address;
 use crate::partition::Partition;
+use crate::partition::follow::Wanted;
 use crate::peer::{Peer, PeerError};
 
 mod out_of_range;
 mod session;
-mod throttle;
 
 use session::Session;
-use throttle::Throttle;
 
 /// What one core follows, by leader.
 #[derive(Default)]
@@ -32,7 +32,6 @@ pub(crate) struct Following {
     leaders: RefCell<BTreeMap<i32, Rc<Leader>>>,
     /// Answers that are being taken in.
     taking: Cell<usize>,
-    throttle: Throttle,
 }
 
 /// Another broker, and what this core fetches from it.
@@ -46,6 +45,9 @@ struct Followed {
     /// After something went wrong with it.
     rests_until_ns: Cell<u64>,
 }
+
+/// The partitions of one fetch.
+type Asked = BTreeMap<PartitionId, (Rc<Followed>, Wanted)>;
 
 /// What a fetch came to.
 #[derive(Debug, thiserror::Error)]
@@ -83,6 +85,13 @@ impl Shard {
             .or_insert_with(|| Rc::new(Followed { partition, rests_until_ns: Cell::new(0) }));
         if is_new {
             host().spawn(Class::Append, Box::pin(self.clone().fetch_from(leader, from)));
+        }
+    }
+
+    /// A partition is this broker's no more.
+    pub(super) fn follow_nobody(&self, id: PartitionId) {
+        for from in self.following.leaders.borrow().values() {
+            from.partitions.borrow_mut().remove(&id);
         }
     }
 
@@ -141,26 +150,8 @@ impl Shard {
         peer: &mut Peer,
     ) -> Result<(), FollowError> {
         let rules = &self.config.replication;
-        let now_ns = host().now_ns();
-        let followed: Vec<(PartitionId, Rc<Followed>)> = {
-            let partitions = from.partitions.borrow();
-            let is_ready = |(id, it): &(&PartitionId, &Rc<Followed>)| {
-                it.rests_until_ns.get() <= now_ns && !self.is_held_up(**id)
-            };
-            let ready = partitions.iter().filter(is_ready);
-            ready.map(|(id, it)| (*id, it.clone())).collect()
-        };
-        let (mut wanted, mut asked) = (Vec::with_capacity(followed.len()), BTreeMap::new());
-        for (id, followed) in followed {
-            match followed.partition.opened().await {
-                Ok(log) => {
-                    let it = followed.partition.wanted(&log);
-                    asked.insert(id, (followed, it.offset));
-                    wanted.push((id, it));
-                }
-                Err(_) => followed.rests_until_ns.set(now_ns + rules.fetch_backoff.as_nanos() as u64),
-            }
-        }
+        let asked = self.ready_to_ask(from).await;
+        let wanted: Vec<_> = asked.iter().map(|(id, (_, wanted))| (*id, *wanted)).collect();
         if wanted.is_empty() {
             host().sleep(LOOK_EVERY).await;
             return Ok(());
@@ -174,50 +165,70 @@ impl Shard {
             return Err(FollowError::Session(answer.error_code));
         }
         session.heard(answer.session_id, wanted);
-        let mut written = Vec::new();
         self.following.taking.set(self.following.taking.get() + 1);
         for topic in answer.topics() {
             let TopicKey::Id(topic_id) = topic.key else { continue };
             for found in topic.partitions {
                 let id = PartitionId { topic: topic_id, index: found.index };
-                let Some((followed, asked_offset)) = asked.get(&id) else { continue };
-                self.count_throttled(id, found.records_at.len());
+                let Some((followed, wanted)) = asked.get(&id) else { continue };
+                self.count_throttled(Side::Follower, id, self.config.node_id, found.records_at.len());
                 self.metrics.replicated_bytes.add(found.records_at.len() as u64);
-                if self.take(from, id, followed, (&found, *asked_offset), peer).await {
-                    written.push(followed.partition.clone());
+                if followed.partition.log_as_asked(*wanted).is_none() {
+                    // The leader would not say its high watermark a second time.
+                    session.begin_anew();
+                } else if let Err(why) = self.take(&followed.partition, *wanted, &found, peer).await {
+                    self.let_rest(followed, &why);
+                }
+                // It may have become this broker's to lead while it was cut.
+                if followed.partition.check_led().is_ok() {
+                    self.follow_coordinator(id, true);
                 }
             }
         }
         self.following.taking.set(self.following.taking.get() - 1);
-        for partition in written {
-            partition.until_written().await;
-        }
         Ok(())
     }
 
-    /// Takes in what came for one partition. True: there is something to write.
+    /// What to ask a leader for, once what came before is written.
+    async fn ready_to_ask(&self, from: &Leader) -> Asked {
+        let now_ns = host().now_ns();
+        let is_due = |it: &Followed| it.rests_until_ns.get() <= now_ns;
+        let is_busy = |it: &&Rc<Followed>| is_due(it) && it.partition.wanted().is_none();
+        let busy: Vec<Rc<Followed>> = from.partitions.borrow().values().filter(is_busy).cloned().collect();
+        for followed in busy.iter().take_while(|_| !self.is_closing()) {
+            followed.partition.until_written().await;
+            if followed.partition.wanted().is_none() {
+                self.let_rest(followed, "its log takes nothing");
+            }
+        }
+        // Order: after the last wait, so that each is asked for where it is led in the epoch that is named.
+        let (partitions, node_id) = (from.partitions.borrow(), self.config.node_id);
+        let due = partitions
+            .iter()
+            .filter(|(id, it)| is_due(it) && !self.is_throttled(Side::Follower, **id, node_id));
+        due.filter_map(|(id, it)| Some((*id, (it.clone(), it.partition.wanted()?)))).collect()
+    }
+
+    /// Takes in what came for one partition.
     async fn take(
         self: &Rc<Self>,
-        from: &Leader,
-        id: PartitionId,
-        followed: &Followed,
-        (found, asked_offset): (&FetchedPartition<'_>, i64),
+        partition: &Rc<Partition>,
+        asked: Wanted,
+        found: &FetchedPartition<'_>,
         peer: &mut Peer,
-    ) -> bool {
-        let partition = &followed.partition;
-        let taken = match found.error_code {
-            // It has another leader, or went, while the answer was on its way; or its log is about to be closed.
-            _ if self.is_closing() || !from.partitions.borrow().contains_key(&id) => return false,
-            ErrorCode::NONE => partition.take_fetched(found, asked_offset).await,
-            ErrorCode::OFFSET_OUT_OF_RANGE => self.restart(partition, peer).await.map(|()| false),
+    ) -> Result<(), String> {
+        let Some(log) = partition.log_as_asked(asked).filter(|_| !self.is_closing()) else { return Ok(()) };
+        match found.error_code {
+            ErrorCode::NONE => partition.take_fetched(log, found).await,
+            ErrorCode::OFFSET_OUT_OF_RANGE => self.restart(partition, asked, peer).await,
             error => Err(error.name().to_owned()),
-        };
-        taken.unwrap_or_else(|why| {
-            tracing::debug!(partition = %partition.dir(), why, "not followed for a moment");
-            let rest_ns = self.config.replication.fetch_backoff.as_nanos() as u64;
-            followed.rests_until_ns.set(host().now_ns() + rest_ns);
-            false
-        })
+        }
+    }
+
+    fn let_rest(&self, followed: &Followed, why: &str) {
+        tracing::debug!(partition = %followed.partition.dir(), why, "not followed for a moment");
+        let rest_ns = self.config.replication.fetch_backoff.as_nanos() as u64;
+        followed.rests_until_ns.set(host().now_ns() + rest_ns);
     }
 }
 

@@ -247,7 +247,10 @@ impl Shard {
                     (changes.into_iter().map(|record| (next_offset - 1, record)).collect(), next_offset)
                 }
             };
-            if !records.is_empty() {
+            // Order: a folder is out of the way before a later record wants another one under its name.
+            for records in
+                records.split_inclusive(|(_, record)| may_remove_replica(record, self.config.node_id))
+            {
                 self.publish(Decided { records: records.into() }).await;
             }
             observer.note_applied(next_offset);
@@ -263,5 +266,15 @@ impl Shard {
     /// Core 0 of a member.
     pub(crate) fn member(&self) -> Option<Rc<Member>> {
         self.member.borrow().clone()
+    }
+}
+
+fn may_remove_replica(record: &MetadataRecord, node_id: i32) -> bool {
+    match record {
+        MetadataRecord::RemoveTopic(_) => true,
+        MetadataRecord::PartitionChange(it) => {
+            it.replicas.as_ref().is_some_and(|now| !now.contains(&node_id))
+        }
+        _ => false,
     }
 }

@@ -34,6 +34,11 @@ impl Shard {
         })
     }
 
+    /// What the metadata says of a partition.
+    pub(super) fn registered(&self, id: PartitionId) -> Option<Registered> {
+        self.image.borrow().topics.by_id(id.topic)?.partition(id.index).cloned()
+    }
+
     /// A produced or fetched partition, as the request calls its topic.
     pub(crate) fn find(&self, topic: TopicKey<'_>, index: i32) -> Result<PartitionId, ErrorCode> {
         match topic {
@@ -156,7 +161,10 @@ impl Shard {
                 let log_dirs = self.homes.iter().filter(|home| home.place.is_log_dir).count().max(1);
                 self.homes.get(id.index.unsigned_abs() as usize % log_dirs)
             }
-            _ => self.homes.iter().find(|home| home.directory_id.get() == directory),
+            _ => self.homes.iter().find(|home| {
+                let id = home.directory_id.get();
+                directory == id || directory == directory::in_repair(id)
+            }),
         };
         home.filter(|home| !home.is_offline.get()).cloned()
     }
@@ -172,6 +180,7 @@ impl Shard {
         let taken = mine.filter_map(|id| {
             let partition = self.partition(id);
             self.partitions.borrow_mut().remove(&id);
+            self.follow_nobody(id);
             let partition = partition.ok()?;
             partition.forget();
             Some(partition)

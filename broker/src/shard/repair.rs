@@ -1,12 +1,18 @@
-//! A damaged copy of a partition that other brokers have, too: it is never served, and made anew from theirs.
+//! A damaged copy of a partition that other brokers have, too, is made anew from theirs.
 //!
-//! The controller hears first that the copy is lost. It then leaves the replicas in sync, and leads no more: an empty copy must not be taken for one
-//! that has everything.
+//! A copy that lacks something must never lead, whenever its broker dies. Kafka's controllers elect no replica in a directory that they
+//! do not know, so each step is written down there, as the directory in which the copy is said to lie:
+//!
+//! 1. One that nobody has. The copy leaves the replicas in sync. It is still as it was, and a start finds it.
+//! 2. Once another broker leads, [`directory::in_repair`]. The copy is thrown away and fetched anew; a start goes on with that.
+//! 3. Once it is in sync, its own.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::data_dirs::Assignment;
+use cluster::metadata::topics::directory;
+use cluster::metadata::{NO_LEADER, Partition as Registered};
 use protocol::ids::Uuid;
 use reactor::host;
 use storage::disk::Class;
@@ -15,64 +21,100 @@ use super::{PartitionId, Shard, here};
 use crate::partition::Partition;
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// Others may have to come in sync before they can take over.
-const TOLD_EVERY: Duration = Duration::from_secs(60);
+/// A controller is told again what the metadata does not say by then.
+const TELL_EVERY: Duration = Duration::from_millis(500);
 
 /// As far as there is somebody to get it from.
 pub(crate) fn repair(partition: Rc<Partition>) {
-    let shard = here();
-    let repairing = async move {
+    if !partition.is_given_up.replace(true) {
         let id = PartitionId { topic: partition.dir().topic_id, index: partition.index };
-        let lost = Uuid::from_random(Uuid::from_u64_pair(host().random(), host().random()).0);
-        if !shard.assign_one(id, lost).await || !shard.until_replaced(id).await {
-            return;
-        }
-        match partition.begin_anew().await {
-            Ok(()) => {
-                tracing::warn!(partition = %partition.dir(), "a damaged copy is made anew from other brokers'")
-            }
-            Err(error) => {
-                tracing::error!(partition = %partition.dir(), %error, "a damaged copy cannot be set aside");
-                return;
-            }
-        }
-        shard.assign_one(id, partition.home().directory_id.get()).await;
-    };
-    host().spawn(Class::Background, Box::pin(repairing));
+        let repair = Repair { shard: here(), id, partition };
+        host().spawn(Class::Background, Box::pin(async move { _ = repair.begin().await }));
+    }
 }
 
 impl Shard {
-    async fn assign_one(self: &Rc<Self>, id: PartitionId, directory: Uuid) -> bool {
-        let assignment = Assignment { topic_id: id.topic, partition: id.index, directory };
-        let assigned = self.assign_to_dirs(vec![assignment]).await;
-        if let Err(error) = &assigned {
-            tracing::error!(%error, "the controller does not hear where a copy lies");
+    /// If a copy was made anew and is in sync again, it may lead again.
+    pub(super) fn end_repair(
+        self: &Rc<Self>,
+        id: PartitionId,
+        partition: &Rc<Partition>,
+        registered: &Registered,
+    ) {
+        let repair = Repair { shard: self.clone(), id, partition: partition.clone() };
+        if repair.is_back_in_sync(registered) {
+            host().spawn(Class::Background, Box::pin(repair.end()));
         }
-        assigned.is_ok()
     }
+}
 
-    /// Waits until this broker's copy does not count any more. False: there is none any more, or the broker stops.
-    async fn until_replaced(&self, id: PartitionId) -> bool {
-        let node_id = self.config.node_id;
-        let mut told_ns = host().now_ns();
-        while !self.is_closing() {
-            let counts = {
-                let image = self.image.borrow();
-                let Some(registered) = image.topics.by_id(id.topic).and_then(|it| it.partition(id.index))
-                else {
-                    return false;
-                };
-                registered.isr.contains(&node_id) || registered.leader == node_id
-            };
-            if !counts {
-                return true;
-            }
-            if host().now_ns() - told_ns > TOLD_EVERY.as_nanos() as u64 {
-                tracing::error!(topic = %id.topic, partition = id.index, "only the damaged copy was in sync: others have less than it had");
-                told_ns = host().now_ns();
-            }
+struct Repair {
+    shard: Rc<Shard>,
+    id: PartitionId,
+    partition: Rc<Partition>,
+}
+
+impl Repair {
+    async fn begin(&self) -> Option<()> {
+        let (dir, node_id) = (self.partition.dir(), self.shard.config.node_id);
+        tracing::warn!(partition = %dir, "a damaged copy is given up; it is kept until another broker leads");
+        if self.registered()?.directory_of(node_id) != Some(self.in_repair()) {
+            self.assign(Uuid::from_random(Uuid::from_u64_pair(host().random(), host().random()).0)).await?;
+        }
+        while [node_id, NO_LEADER].contains(&self.registered()?.leader) {
             host().sleep(LOOK_EVERY).await;
         }
-        false
+        self.assign(self.in_repair()).await?;
+        if let Err(error) = self.partition.begin_anew().await {
+            tracing::error!(partition = %dir, %error, "a damaged copy cannot be set aside");
+            return None;
+        }
+        tracing::warn!(partition = %dir, "a damaged copy is made anew from other brokers'");
+        self.partition.is_given_up.set(false);
+        self.shard.end_repair(self.id, &self.partition, &self.registered()?);
+        Some(())
+    }
+
+    async fn end(self) {
+        while self.registered().is_some_and(|it| self.is_back_in_sync(&it)) {
+            // The leader may have gone by a late fetch of the old copy.
+            if self.partition.has_caught_up() {
+                self.tell(self.partition.home().directory_id.get()).await;
+            }
+            host().sleep(TELL_EVERY).await;
+        }
+    }
+
+    fn is_back_in_sync(&self, registered: &Registered) -> bool {
+        let node_id = self.shard.config.node_id;
+        registered.directory_of(node_id) == Some(self.in_repair())
+            && registered.isr.contains(&node_id)
+            && !self.partition.is_given_up.get()
+    }
+
+    fn in_repair(&self) -> Uuid {
+        directory::in_repair(self.partition.home().directory_id.get())
+    }
+
+    /// None: the copy is this broker's no more, or the broker stops.
+    fn registered(&self) -> Option<Registered> {
+        let is_here = Rc::ptr_eq(self.shard.partitions.borrow().get(&self.id)?, &self.partition);
+        self.shard.registered(self.id).filter(|_| is_here && !self.shard.is_closing())
+    }
+
+    /// Until the metadata says so.
+    async fn assign(&self, directory: Uuid) -> Option<()> {
+        while self.registered()?.directory_of(self.shard.config.node_id) != Some(directory) {
+            self.tell(directory).await;
+            host().sleep(TELL_EVERY).await;
+        }
+        Some(())
+    }
+
+    async fn tell(&self, directory: Uuid) {
+        let assignment = Assignment { topic_id: self.id.topic, partition: self.id.index, directory };
+        if let Err(error) = self.shard.assign_to_dirs(vec![assignment]).await {
+            tracing::warn!(%error, "the controller does not hear where a copy lies");
+        }
     }
 }

@@ -52,6 +52,11 @@ impl Shard {
             MetadataRecord::Partition(it) if self.config.membership.is_some() => {
                 PartitionId { topic: it.topic_id, index: it.partition_id }
             }
+            // Kafka: a broker is fenced after it has left the replicas in sync, and until then it is waited for.
+            MetadataRecord::BrokerRegistrationChange(_) if self.has_replicas.get() => {
+                self.shrink_isrs();
+                return None;
+            }
             _ => return None,
         };
         if self.owner(id) != self.core {
@@ -70,10 +75,7 @@ impl Shard {
 
     fn follow_partition(self: &Rc<Self>, id: PartitionId) -> Option<Promised<()>> {
         let node_id = self.config.node_id;
-        let registered = {
-            let image = self.image.borrow();
-            image.topics.by_id(id.topic)?.partition(id.index)?.clone()
-        };
+        let registered = self.registered(id)?;
         if !registered.replicas.contains(&node_id) {
             return self.drop_replica(id);
         }
@@ -81,6 +83,10 @@ impl Shard {
         let known = self.partitions.borrow().get(&id).cloned();
         let partition = match known {
             Some(partition) => {
+                if partition.leader_epoch.get() != registered.leader_epoch {
+                    self.verifying.note_new_leader(id);
+                    self.follow_coordinator(id, false);
+                }
                 partition.follow(&registered, node_id, &self.image, self.config.replication.lag_max_ms);
                 partition
             }
@@ -97,6 +103,7 @@ impl Shard {
         if registered.directory_of(node_id) == Some(directory::UNASSIGNED) {
             self.tell_directory(id, partition.home().directory_id.get());
         }
+        self.end_repair(id, &partition, &registered);
         let leader = (!is_led && registered.leader != NO_LEADER).then_some(registered.leader);
         self.follow_leader(id, &partition, leader);
         self.follow_coordinator(id, is_led);
@@ -125,7 +132,7 @@ impl Shard {
     fn drop_replica(self: &Rc<Self>, id: PartitionId) -> Option<Promised<()>> {
         let partition = self.partitions.borrow_mut().remove(&id)?;
         tracing::info!(partition = %partition.dir(), "moved to other brokers; it is removed here");
-        self.follow_leader(id, &partition, None);
+        self.follow_nobody(id);
         self.follow_coordinator(id, false);
         partition.forget();
         Some(self.delete(partition))
@@ -194,7 +201,7 @@ impl Shard {
     }
 
     /// Groups and transactions live where their partition is led.
-    fn follow_coordinator(self: &Rc<Self>, id: PartitionId, is_led: bool) {
+    pub(super) fn follow_coordinator(self: &Rc<Self>, id: PartitionId, is_led: bool) {
         if !self.is_coordinated(id) {
             return;
         }

@@ -24,6 +24,7 @@ use crate::config::transactions::TRANSACTIONS_TOPIC;
 use crate::coordinator::Coordinator;
 use crate::metrics::Value;
 use crate::partition::transactions::Marker;
+use crate::promise::{Promised, promise};
 
 impl Coordinated for Transactions {
     fn topic(config: &Config) -> &CreatableTopic {
@@ -80,14 +81,14 @@ async fn tell_partitions(
     }
 }
 
-/// A marker for partitions that another broker leads.
-type Elsewhere = (Marker, Vec<(String, i32)>);
+/// Markers for partitions that one other broker leads, by their places among those that are due.
+type Elsewhere = BTreeMap<usize, (Marker, Partitions)>;
 
 /// What partitions of each are still to be told.
 async fn tell_once(shard: &Rc<Shard>, id: PartitionId, due: &[Markers]) -> Vec<Partitions> {
     let coordinator_epoch = shard.partition(id).map_or(0, |partition| partition.leader_epoch.get());
     let (mut works, mut places) = (Vec::new(), Vec::new());
-    let mut elsewhere: BTreeMap<(usize, i32), Elsewhere> = BTreeMap::new();
+    let mut elsewhere: BTreeMap<i32, Elsewhere> = BTreeMap::new();
     for (at, markers) in due.iter().enumerate() {
         let marker = Marker {
             producer: markers.ended.producer,
@@ -99,9 +100,9 @@ async fn tell_once(shard: &Rc<Shard>, id: PartitionId, due: &[Markers]) -> Vec<P
             for &index in indexes {
                 let Ok(partition) = shard.partition_id(topic, index) else { continue };
                 if let Some(broker) = shard.led_elsewhere(partition) {
-                    let (_, partitions) =
-                        elsewhere.entry((at, broker)).or_insert_with(|| (marker, Vec::new()));
-                    partitions.push((topic.to_string(), index));
+                    let of_broker = elsewhere.entry(broker).or_default();
+                    let (_, partitions) = of_broker.entry(at).or_insert_with(|| (marker, Partitions::new()));
+                    partitions.entry(topic.clone()).or_default().insert(index);
                     continue;
                 }
                 works.push((partition, marker));
@@ -109,20 +110,39 @@ async fn tell_once(shard: &Rc<Shard>, id: PartitionId, due: &[Markers]) -> Vec<P
             }
         }
     }
+    let elsewhere: Vec<_> =
+        elsewhere.into_iter().map(|(broker, due)| tell_broker(shard, broker, due)).collect();
     let told = shard.scatter(works, end_transaction).await;
     let mut left = vec![Partitions::new(); due.len()];
     for ((at, topic, index), _) in places.into_iter().zip(told).filter(|(_, told)| told.is_err_and(may_pass))
     {
         left[at].entry(topic.clone()).or_default().insert(index);
     }
-    for ((at, broker), (marker, partitions)) in elsewhere {
-        for (topic, index, error) in shard.end_elsewhere(broker, marker, partitions).await {
-            if may_pass(error) {
-                left[at].entry(topic.into()).or_default().insert(index);
+    for told in elsewhere {
+        for (at, (_, partitions)) in told.await {
+            for (topic, indexes) in partitions.into_iter().filter(|(_, indexes)| !indexes.is_empty()) {
+                left[at].entry(topic).or_default().extend(indexes);
             }
         }
     }
     left
+}
+
+/// Begins at once. What is still to be told afterwards.
+fn tell_broker(shard: &Rc<Shard>, broker: i32, mut due: Elsewhere) -> Promised<Elsewhere> {
+    let (shard, (promise, promised)) = (shard.clone(), promise());
+    let telling = async move {
+        let told = shard.end_elsewhere(broker, due.values()).await;
+        for (marker, partitions) in due.values_mut() {
+            for (topic, indexes) in partitions {
+                let said = |index| told.get(&(marker.producer.producer_id, topic.to_string(), index));
+                indexes.retain(|index| said(*index).is_none_or(|error| error.is_err() && may_pass(*error)));
+            }
+        }
+        promise.fulfil(due);
+    };
+    host().spawn(Class::Append, Box::pin(telling));
+    promised
 }
 
 /// Whether a partition may take a marker later. If it knows a newer producer or coordinator, there the transaction is over.
@@ -161,7 +181,7 @@ pub(crate) fn end_transaction(
     if keeps_groups {
         return match shard.coordinator::<Groups>(id) {
             Some(coordinator) => coordinator.end_transaction(marker),
-            None => Box::pin(ready(Err(ErrorCode::NOT_COORDINATOR))),
+            None => Box::pin(ready(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER))),
         };
     }
     match shard.partition(id) {

@@ -73,6 +73,16 @@ impl Verifying {
         }
     }
 
+    /// Under another leader any transaction may end, and its marker comes here unseen.
+    pub(super) fn note_new_leader(&self, id: PartitionId) {
+        for (_, queue) in self.queues.borrow_mut().iter_mut().filter(|((of, _), _)| *of == id) {
+            queue.has_ended = true;
+        }
+        for watch in self.watches.borrow().iter().filter_map(Weak::upgrade).filter(|it| it.partition == id) {
+            watch.has_ended.set(true);
+        }
+    }
+
     /// From now on, for as long as it is held.
     pub(crate) fn watch(&self, partition: PartitionId, producer_id: i64) -> Rc<Watch> {
         let watch = Rc::new(Watch { partition, producer_id, has_ended: Cell::new(false) });

@@ -30,6 +30,12 @@ pub mod directory {
     pub fn is_reserved(id: Uuid) -> bool {
         u128::from_be_bytes(id.0) < u128::from(RESERVED)
     }
+
+    /// What is said of a replica in directory `id` while it is made anew. No broker has registered such a directory, so no
+    /// controller lets the replica lead.
+    pub fn in_repair(id: Uuid) -> Uuid {
+        Uuid(id.0.map(|byte| !byte))
+    }
 }
 
 /// Whether a leader was elected that may lack acknowledged records, and still has to say that it caught up.

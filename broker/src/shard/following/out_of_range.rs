@@ -7,7 +7,7 @@ use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsets
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use crate::partition::Partition;
-use crate::partition::follow::Cut;
+use crate::partition::follow::{Cut, Wanted};
 use crate::peer::Peer;
 use crate::shard::Shard;
 
@@ -19,15 +19,16 @@ impl Shard {
     pub(super) async fn restart(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
+        asked: Wanted,
         peer: &mut Peer,
     ) -> Result<(), String> {
-        let log = partition.opened().await.map_err(|error| error.to_string())?;
         let leader_end = self.offset_of_leader(partition, LATEST, peer).await?;
+        let start = self.offset_of_leader(partition, EARLIEST, peer).await?;
+        let Some(log) = partition.log_as_asked(asked) else { return Ok(()) };
         let cut = if leader_end < log.end_offset() {
             tracing::warn!(partition = %partition.dir(), leader_end, end = log.end_offset(), "the leader has less: the log is cut");
             partition.cut(&log, Cut::To(leader_end)).await
         } else {
-            let start = self.offset_of_leader(partition, EARLIEST, peer).await?;
             if start <= log.end_offset() {
                 return Ok(());
             }

@@ -61,6 +61,11 @@ impl Session {
         }
     }
 
+    /// The next request closes it and opens another, in which both sides say everything.
+    pub(super) fn begin_anew(&mut self) {
+        *self = Self { id: self.id, ..Self::default() };
+    }
+
     /// The request was answered. `id`: 0 if the leader keeps no session.
     pub(super) fn heard(&mut self, id: i32, wanted: Vec<(PartitionId, Wanted)>) {
         if id == 0 {

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use cluster::replication::Proposal;
+use cluster::replication::{Proposal, Verdict};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
@@ -20,12 +20,9 @@ use crate::partition::Partition;
 use crate::promise::{Promise, promise};
 use crate::shard::{PartitionId, Shard, here};
 
-/// The replicas in sync and the partition's epoch; None: it is not to be, or the metadata will say.
-type Decided = Option<(Vec<i32>, i32)>;
-
 #[derive(Default)]
 pub(super) struct Proposals {
-    waiting: RefCell<BTreeMap<PartitionId, (Proposal, Promise<Decided>)>>,
+    waiting: RefCell<BTreeMap<PartitionId, (Proposal, Promise<Verdict>)>>,
     is_asking: Cell<bool>,
 }
 
@@ -33,13 +30,13 @@ pub(super) struct Proposals {
 pub(crate) fn propose(partition: Rc<Partition>, proposal: Proposal) {
     let shard = here();
     let id = PartitionId { topic: partition.dir().topic_id, index: partition.index };
-    let leader_epoch = proposal.leader_epoch;
+    let asked = proposal.clone();
     tracing::debug!(partition = %partition.dir(), isr = ?proposal.isr, "other replicas in sync are proposed");
     let deciding = shard.on(0, move |shard| match shard.member() {
-        Some(member) => member.alter_partition(id, proposal),
-        None => Box::pin(std::future::ready(None)),
+        Some(member) => member.alter_partition(id, asked),
+        None => Box::pin(std::future::ready(Verdict::Refused)),
     });
-    let concluding = async move { partition.conclude(leader_epoch, deciding.await) };
+    let concluding = async move { partition.conclude(&proposal, deciding.await) };
     host().spawn(Class::Append, Box::pin(concluding));
 }
 
@@ -48,11 +45,11 @@ impl Member {
         self: &Rc<Self>,
         id: PartitionId,
         proposal: Proposal,
-    ) -> LocalFuture<'static, Decided> {
+    ) -> LocalFuture<'static, Verdict> {
         let (promise, promised) = promise();
         let before = self.proposals.waiting.borrow_mut().insert(id, (proposal, promise));
         if let Some((_, promise)) = before {
-            promise.fulfil(None);
+            promise.fulfil(Verdict::Overtaken);
         }
         if !self.proposals.is_asking.replace(true) {
             host().spawn(Class::Append, Box::pin(self.clone().ask_for_all()));
@@ -68,29 +65,26 @@ impl Member {
                 self.proposals.is_asking.set(false);
                 return;
             }
-            let request = self.request(&asked);
-            let answer = loop {
-                match channel.ask::<_, AlterPartitionResponse>(&request, PATIENCE).await {
-                    Ok(answer) if answer.error_code == ErrorCode::NOT_CONTROLLER.0 => {}
-                    Ok(answer) => break answer,
-                    Err(error) => tracing::debug!(%error, "replicas in sync cannot be changed yet"),
-                }
-                host().sleep(RETRY).await;
-            };
-            let mut answered: BTreeMap<PartitionId, Answered> = BTreeMap::new();
-            for topic in answer.topics {
-                for partition in topic.partitions {
-                    let id = PartitionId { topic: topic.topic_id, index: partition.partition_index };
-                    answered.insert(id, partition);
+            let answer = channel.ask(&self.request(&asked), PATIENCE).await;
+            let answer =
+                answer.inspect_err(|error| tracing::debug!(%error, "replicas in sync cannot be changed yet"));
+            let mut verdicts = answer.map(verdicts).unwrap_or_default();
+            let are_all = verdicts.len() == asked.len();
+            for (id, (proposal, promise)) in asked {
+                let has_next = self.proposals.waiting.borrow().contains_key(&id);
+                match verdicts.remove(&id) {
+                    Some(verdict) => promise.fulfil(verdict),
+                    None if has_next => promise.fulfil(Verdict::Overtaken),
+                    None => _ = self.proposals.waiting.borrow_mut().insert(id, (proposal, promise)),
                 }
             }
-            for (id, (_, promise)) in asked {
-                promise.fulfil(answered.remove(&id).and_then(decided));
+            if !are_all {
+                host().sleep(RETRY).await;
             }
         }
     }
 
-    fn request(&self, asked: &BTreeMap<PartitionId, (Proposal, Promise<Decided>)>) -> AlterPartitionRequest {
+    fn request(&self, asked: &BTreeMap<PartitionId, (Proposal, Promise<Verdict>)>) -> AlterPartitionRequest {
         let mut topics: BTreeMap<Uuid, Vec<PartitionData>> = BTreeMap::new();
         for (id, (proposal, _)) in asked {
             let member = |&(broker_id, broker_epoch): &(i32, i64)| BrokerState { broker_id, broker_epoch };
@@ -113,9 +107,17 @@ impl Member {
     }
 }
 
-/// Kafka: whatever is refused the metadata explains, before or after; what ended a reassignment was applied, too.
-fn decided(answer: Answered) -> Decided {
-    (answer.error_code == 0).then_some((answer.isr, answer.partition_epoch))
+/// Of those partitions of which an answer says something.
+fn verdicts(answer: AlterPartitionResponse) -> BTreeMap<PartitionId, Verdict> {
+    let verdict = |topic, it: Answered| {
+        let verdict = match ErrorCode(it.error_code) {
+            ErrorCode::NONE => Verdict::Taken { isr: it.isr, partition_epoch: it.partition_epoch },
+            error => Verdict::of_error(error)?,
+        };
+        Some((PartitionId { topic, index: it.partition_index }, verdict))
+    };
+    let topics = answer.topics.into_iter();
+    topics.flat_map(|of| of.partitions.into_iter().filter_map(move |it| verdict(of.topic_id, it))).collect()
 }
 
 impl Shard {
@@ -123,6 +125,8 @@ impl Shard {
     pub(in crate::shard) fn shrink_isrs(&self) {
         let led: Vec<Rc<Partition>> = self.partitions.borrow().values().cloned().collect();
         for partition in led {
+            // One that was waited for because it was about to join may be gone by now.
+            partition.advance();
             if let Some(proposal) = partition.shrink() {
                 propose(partition, proposal);
             }

@@ -218,6 +218,7 @@ mod tests {
             leader_epoch: 0,
             last_fetched_epoch: -1,
             follower: None,
+            is_throttled: false,
             committed: true,
             near: -1,
         };

@@ -1,0 +1,83 @@
+//! `leader.replication.throttled.*` and `follower.replication.throttled.*`: copies that are made anew or moved take no more than an
+//! operator lets them. Those in sync are never held up.
+//!
+//! A rate is the broker's, and one partition may have all of it. So each core counts everything, and hears of the others' by message.
+
+use std::cell::Cell;
+
+use cluster::metadata::ResourceKind;
+use reactor::host;
+
+use super::{PartitionId, Shard, here};
+
+/// What this broker is to a copy.
+#[derive(Clone, Copy)]
+pub(crate) enum Side {
+    Leader,
+    Follower,
+}
+
+impl Side {
+    /// Of the broker, and of the topic.
+    fn settings(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Leader => ("leader.replication.throttled.rate", "leader.replication.throttled.replicas"),
+            Self::Follower => {
+                ("follower.replication.throttled.rate", "follower.replication.throttled.replicas")
+            }
+        }
+    }
+}
+
+/// Of one side.
+#[derive(Default)]
+pub(super) struct Throttle {
+    /// What may be copied at once; less than nothing after more was.
+    credit_bytes: Cell<f64>,
+    since_ns: Cell<u64>,
+}
+
+/// A fetch that brings nothing takes half a second, which is not to be lost.
+const SAVED_SECONDS_MAX: f64 = 1.0;
+
+impl Throttle {
+    /// What is left after so many bytes, at so many a second.
+    fn take(&self, bytes: usize, rate: f64) -> f64 {
+        let now_ns = host().now_ns();
+        let passed_s = now_ns.saturating_sub(self.since_ns.replace(now_ns)) as f64 / 1e9;
+        let saved = (self.credit_bytes.get() + rate * passed_s).min(rate * SAVED_SECONDS_MAX);
+        self.credit_bytes.set(saved - bytes as f64);
+        self.credit_bytes.get()
+    }
+}
+
+impl Shard {
+    /// Whether a broker's copy has to wait for its next records.
+    pub(crate) fn is_throttled(&self, side: Side, id: PartitionId, follower: i32) -> bool {
+        self.rate(side, id, follower).is_some_and(|rate| self.throttles[side as usize].take(0, rate) <= 0.0)
+    }
+
+    /// So much was copied.
+    pub(crate) fn count_throttled(&self, side: Side, id: PartitionId, follower: i32, bytes: usize) {
+        let Some(rate) = (bytes > 0).then(|| self.rate(side, id, follower)).flatten() else { return };
+        self.throttles[side as usize].take(bytes, rate);
+        for core in (0..self.cores).filter(|core| *core != self.core) {
+            host().send(core, Box::new(move || _ = here().throttles[side as usize].take(bytes, rate)));
+        }
+    }
+
+    /// Bytes a second, if the copy is held to any.
+    fn rate(&self, side: Side, id: PartitionId, follower: i32) -> Option<f64> {
+        let (image, (rate, replicas)) = (self.image.borrow(), side.settings());
+        let topic = image.topics.by_id(id.topic)?;
+        if topic.partition(id.index)?.isr.contains(&follower) {
+            return None;
+        }
+        let replicas = image.configs.of(ResourceKind::Topic, &topic.name)?.get(replicas)?;
+        let node_id = self.config.node_id.to_string();
+        let this = format!("{}:{node_id}", id.index);
+        replicas.split(',').map(str::trim).find(|one| *one == "*" || *one == this)?;
+        let of = |broker: &str| image.configs.of(ResourceKind::Broker, broker)?.get(rate);
+        of(&node_id).or_else(|| of(""))?.trim().parse().ok()
+    }
+}
