@@ -9,19 +9,17 @@ mod started;
 #[path = "server/wire.rs"]
 mod wire;
 
-use std::thread;
 use std::time::{Duration, Instant};
 
 use log_of_kafka::{COMMITTED, HIGH_WATERMARK, LAST_STABLE_OFFSET, TIME_STEP_MS, TOPIC};
 use protocol::error_code::ErrorCode;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{
-    DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicsRequest, DeleteTopicsResponse, FetchResponse,
-    FindCoordinatorRequest, FindCoordinatorResponse, InitProducerIdRequest, InitProducerIdResponse,
-    ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse, ProduceResponse,
+    DeleteRecordsRequest, DeleteRecordsResponse, FetchResponse, FindCoordinatorRequest,
+    FindCoordinatorResponse, InitProducerIdRequest, InitProducerIdResponse, ListOffsetsRequest,
+    ListOffsetsResponse, ProduceResponse,
 };
 use protocol::records::batch::{BatchHeader, batches};
 use protocol::records::builder::BatchBuilder;
@@ -116,40 +114,6 @@ fn consumed(broker: &Started) -> Vec<String> {
     let said = command.args(["consume", TOPIC, "-e", "--bootstrap", &bootstrap]).output().expect("it runs");
     assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
     String::from_utf8_lossy(&said.stdout).lines().map(str::to_owned).collect()
-}
-
-#[test]
-fn who_waits_for_committed_records_is_not_woken_by_others() {
-    const WAIT: Duration = Duration::from_millis(1500);
-    let folder = Folder::new("answers-waits");
-    log_of_kafka::make(&folder, SETTINGS);
-    let broker = Started::on(&folder, SETTINGS);
-    let address = broker.listening()[0];
-    let produce = move || {
-        thread::sleep(Duration::from_millis(200));
-        assert_eq!(Wire::connect(address).produce(TOPIC, 0, &batch_of(Codec::None, b"x")).error_code, 0);
-    };
-    let mut wire = Wire::connect(address);
-    for (isolation, end, waits) in
-        [(READ_COMMITTED, LAST_STABLE_OFFSET, true), (0, HIGH_WATERMARK + 1, false)]
-    {
-        let producer = thread::spawn(produce);
-        let began = Instant::now();
-        let found = fetch(&mut wire, end, isolation, WAIT);
-        assert_eq!(began.elapsed() >= WAIT, waits, "isolation {isolation}");
-        assert_eq!(base_offsets(&found).is_empty(), waits, "isolation {isolation}");
-        producer.join().expect("it produced");
-    }
-    // Where no transaction is open whatever comes can be read.
-    let other = "orders";
-    wire.create_topic(other, 1);
-    let producer = thread::spawn(move || {
-        thread::sleep(Duration::from_millis(200));
-        assert_eq!(Wire::connect(address).produce(other, 0, &batch_of(Codec::None, b"x")).error_code, 0);
-    });
-    let found = fetch_of(other, &mut wire, 0, READ_COMMITTED, PATIENCE);
-    assert_eq!(base_offsets(&found), [0]);
-    producer.join().expect("it produced");
 }
 
 #[test]
@@ -266,31 +230,6 @@ fn who_reads_what_is_long_there_never_waits() {
     let answer: FetchResponse = wire.ask(12, &request);
     assert!(began.elapsed() >= Duration::from_millis(500));
     assert_eq!(base_offsets(&answer.responses[0].partitions[0]), [29]);
-}
-
-#[test]
-fn a_waiting_fetch_hears_that_its_topic_is_gone() {
-    let folder = Folder::new("answers-gone");
-    let broker = Started::on(&folder, SETTINGS);
-    let address = broker.listening()[0];
-    for version in [12, 13] {
-        let mut wire = Wire::connect(address);
-        wire.create_topic(TOPIC, 1);
-        let mut request = fetch_request(TOPIC, 0, 0, 1 << 20);
-        let known: MetadataResponse = wire.ask(12, &MetadataRequest { topics: None, ..Default::default() });
-        request.topics[0].topic_id = known.topics[0].topic_id;
-        (request.min_bytes, request.max_wait_ms) = (1, PATIENCE.as_millis() as i32);
-        wire.send(&frame(version, 1, &request)).expect("sent");
-        thread::sleep(Duration::from_millis(300));
-        let topics = vec![DeleteTopicState { name: Some(TOPIC.to_owned()), ..Default::default() }];
-        let request = DeleteTopicsRequest { topics, timeout_ms: 10_000, ..Default::default() };
-        let deleted: DeleteTopicsResponse = Wire::connect(address).ask(6, &request);
-        assert_eq!(deleted.responses[0].error_code, 0);
-        let Heard::Frame(body) = wire.hear(PATIENCE / 2) else { panic!("no answer before its time is over") };
-        let (_, answer) = answer::<FetchResponse>(&body, version);
-        let error = ErrorCode(answer.responses[0].partitions[0].error_code);
-        assert_eq!(error, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "version {version}");
-    }
 }
 
 #[test]

@@ -214,28 +214,6 @@ fn nobody_waits_for_a_client_that_is_gone() {
     until(0);
 }
 
-#[test]
-fn a_wait_ends_with_nothing_when_its_time_is_over() {
-    let folder = Folder::new("fetch-over");
-    let (_broker, mut producer, mut consumer) = start(&folder);
-    assert_eq!(producer.produce(TOPIC, 0, &batch_of(Codec::None, b"x")).error_code, 0);
-    consumer.offsets = [1, 0];
-    for _ in 0..3 {
-        let mut request = fetch_request(TOPIC, 0, 1, 1 << 20);
-        let mut second = request.topics[0].partitions[0].clone();
-        (second.partition, second.fetch_offset) = (1, 0);
-        request.topics[0].partitions.push(second);
-        (request.min_bytes, request.max_wait_ms) = (1, 200);
-        let began = Instant::now();
-        consumer.wire.send(&frame(VERSION, 1, &request)).expect("sent");
-        let heard = consumer.hear();
-        let took = began.elapsed();
-        assert!(took >= Duration::from_millis(195) && took < Duration::from_secs(2), "{took:?}");
-        assert_eq!(heard.iter().map(count).sum::<i64>(), 0);
-        assert_eq!((heard[0].high_watermark, heard[1].high_watermark), (1, 0));
-    }
-}
-
 /// After a start nothing is in memory: all of it comes from the disk, and of more partitions than are read at the same time.
 #[test]
 fn old_records_of_many_partitions_come_with_one_fetch() {

@@ -12,11 +12,15 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use protocol::api_key::ApiKey;
+use protocol::error_code::ErrorCode;
 use protocol::frame::{LENGTH_BYTES, RequestHead, decode_response_head, frame_len};
 use protocol::messages::metadata_request::MetadataRequestTopic;
-use protocol::messages::{Message, MetadataRequest, MetadataResponse};
+use protocol::messages::{
+    FindCoordinatorRequest, FindCoordinatorResponse, Message, MetadataRequest, MetadataResponse,
+};
 use protocol::primitives::Reader;
 use reactor::{Conn, host};
+use storage::disk::memory::Random;
 
 /// A client that hears nothing for so long tries again elsewhere, or later.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(3);
@@ -28,6 +32,13 @@ pub(crate) struct Client {
     received: BytesMut,
     asked: VecDeque<(i32, i16)>,
     next: i32,
+}
+
+/// What has a coordinator, by Kafka's numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Coordinated {
+    Group = 0,
+    Transaction = 1,
 }
 
 impl Client {
@@ -56,6 +67,19 @@ impl Client {
         let leader = answer.brokers.iter().find(|broker| Some(broker.node_id) == leader);
         let leader = leader.ok_or(ErrorKind::HostUnreachable)?;
         Self::connect(address(&leader.host, leader.port), name).await
+    }
+
+    pub(crate) async fn connect_to_coordinator(
+        brokers: &[SocketAddr],
+        of: Coordinated,
+        name: &str,
+    ) -> io::Result<Self> {
+        let mut client = Self::connect_to_any(brokers, name).await?;
+        let request =
+            FindCoordinatorRequest { key: name.to_owned(), key_type: of as i8, ..Default::default() };
+        let answer: FindCoordinatorResponse = client.ask(FIND_COORDINATOR, &request).await?;
+        passes(answer.error_code)?;
+        Self::connect(address(&answer.host, answer.port), name).await
     }
 
     pub(crate) async fn connect_to_any(brokers: &[SocketAddr], name: &str) -> io::Result<Self> {
@@ -107,10 +131,27 @@ impl Client {
 }
 
 /// Where a broker says that another one is.
-pub(crate) fn address(host: &str, port: i32) -> SocketAddr {
+fn address(host: &str, port: i32) -> SocketAddr {
     SocketAddr::new(host.parse().expect("brokers have no names here"), port as u16)
 }
 
+/// An error that passes ends the connection; any other ends the run.
+pub(crate) fn passes(code: i16) -> io::Result<()> {
+    match ErrorCode(code) {
+        ErrorCode::NONE => Ok(()),
+        error if error.is_retriable() => Err(io::Error::other(error.to_string())),
+        error => panic!("a client is refused: {error}"),
+    }
+}
+
+/// Clients work in bursts. Faults are timed by steps, so they meet the bursts, and the seconds that a failover takes cost little.
+pub(crate) async fn rest(random: &mut Random, one_in: u64) {
+    if random.one_in(one_in) {
+        host().sleep(Duration::from_millis(random.below(2000))).await;
+    }
+}
+
+const FIND_COORDINATOR: i16 = 3;
 const METADATA: i16 = 9;
 const READ_BYTES: usize = 16 << 10;
 

@@ -1,6 +1,7 @@
 //! Everybody who uses the brokers of a run, and what they find in the end.
 
 use std::cell::Cell;
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,14 +11,18 @@ use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use reactor::host;
 use storage::disk::memory::Random;
 
-use crate::client::Client;
-use crate::consumer::{Consumer, fetch};
+use crate::client::{Client, Coordinated};
+use crate::committed::CommittedReader;
+use crate::consumer::{Consumer, fetch, stable_offset};
 use crate::history::{History, Value};
+use crate::ledger::{LEDGER, Ledger};
+use crate::member::Member;
 use crate::process::Process;
 use crate::producer::Producer;
+use crate::transactional::{Life, TransactionalProducer, name_of};
 use crate::world::World;
 
-const TOPIC: &str = "orders";
+pub(crate) const TOPIC: &str = "orders";
 
 pub(crate) struct Clients {
     world: World,
@@ -27,6 +32,9 @@ pub(crate) struct Clients {
     history: Rc<History>,
     /// Producers that never write twice, each with its partition.
     idempotent: Vec<(i32, u32)>,
+    ledger: Rc<Ledger>,
+    /// How many write in transactions.
+    transactional: u32,
     /// They begin nothing new.
     is_over: Rc<Cell<bool>>,
     /// How many have not ended.
@@ -42,13 +50,15 @@ impl Clients {
             partitions,
             history: Rc::new(history),
             idempotent: Vec::new(),
+            ledger: Rc::default(),
+            transactional: 0,
             is_over: Rc::default(),
             busy: Rc::default(),
         }
     }
 
-    /// Asks whoever decides until the topic is there.
-    pub(crate) fn create_topic(&self, from: SocketAddr, replicas: i16, settings: &[(&str, &str)]) {
+    /// Asks whoever decides until the topics are there.
+    pub(crate) fn create_topics(&self, from: SocketAddr, replicas: i16, settings: &[(&str, &str)]) {
         let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
             name: (*name).to_owned(),
             value: Some((*value).to_owned()),
@@ -60,11 +70,18 @@ impl Clients {
             configs: settings.iter().map(config).collect(),
             ..CreatableTopic::default()
         };
+        self.spawn(create_topic(from, CreatableTopic { name: LEDGER.to_owned(), ..topic.clone() }));
         self.spawn(create_topic(from, topic));
         assert!(self.are_done_within(PATIENCE), "no topic can be created");
     }
 
     pub(crate) fn begin(&mut self, random: &mut Random) {
+        self.begin_producers(random);
+        self.begin_consumers(random);
+        self.begin_transactions(random);
+    }
+
+    fn begin_producers(&mut self, random: &mut Random) {
         for number in 0..2 + random.below(3) as u32 {
             let producer = Producer {
                 number,
@@ -81,6 +98,9 @@ impl Clients {
             }
             self.spawn(producer.run());
         }
+    }
+
+    fn begin_consumers(&self, random: &mut Random) {
         for number in 0..1 + random.below(2) as u32 {
             let consumer = Consumer {
                 number,
@@ -93,6 +113,51 @@ impl Clients {
             };
             self.spawn(consumer.run());
         }
+        for _ in 0..2 {
+            let member = Member {
+                brokers: self.brokers.clone(),
+                topic: TOPIC.to_owned(),
+                random: random.fork(),
+                history: self.history.clone(),
+                is_over: self.is_over.clone(),
+            };
+            self.spawn(member.run());
+        }
+    }
+
+    fn begin_transactions(&mut self, random: &mut Random) {
+        self.transactional = 2 + random.below(2) as u32;
+        for number in 0..self.transactional {
+            let producer = TransactionalProducer {
+                number,
+                brokers: self.brokers.clone(),
+                partitions: self.partitions,
+                raises_epoch: random.one_in(2),
+                random: random.fork(),
+                ledger: self.ledger.clone(),
+                is_over: self.is_over.clone(),
+                life: Life::default(),
+            };
+            self.spawn(producer.run());
+        }
+        let mut reader = CommittedReader::new(0, self.history.clone(), self.ledger.clone());
+        let (brokers, is_over) = (self.brokers.clone(), self.is_over.clone());
+        self.spawn(until_done(async move || {
+            let mut client = Client::connect_to_leader(&brokers, (LEDGER, 0), "reader").await?;
+            while !is_over.get() {
+                reader.read(&mut client, 1000).await?;
+            }
+            Ok(())
+        }));
+    }
+
+    /// Has a client do something, while no other one is at work.
+    pub(crate) fn wait_for<T: 'static>(&self, what: &str, work: impl Future<Output = T> + 'static) -> T {
+        let done = Rc::new(Cell::new(None));
+        let result = done.clone();
+        self.spawn(async move { result.set(Some(work.await)) });
+        assert!(self.are_done_within(PATIENCE), "in vain a client waits for {what}");
+        done.take().expect("it is done")
     }
 
     fn spawn(&self, work: impl Future<Output = ()> + 'static) {
@@ -116,15 +181,30 @@ impl Clients {
     /// Reads every log from one of the brokers, and compares it with all that was ever said.
     pub(crate) fn check(&self, from: SocketAddr) {
         for partition in 0..self.partitions {
-            let log = Rc::new(Cell::new(None));
-            let (found, history) = (log.clone(), self.history.clone());
-            self.spawn(async move { found.set(Some(read_all(from, partition, &history).await)) });
-            assert!(self.are_done_within(PATIENCE), "partition {partition} cannot be read from {from}");
-            let log = log.take().expect("it was read");
+            let history = self.history.clone();
+            let reading = until_done(async move || read_all(from, partition, &history).await);
+            let log = self.wait_for(&format!("{TOPIC}-{partition} at {from}"), reading);
             let its = self.idempotent.iter().filter(|(of, _)| *of == partition);
             let idempotent: Vec<u32> = its.map(|(_, producer)| *producer).collect();
             self.history.check(partition, &log, &idempotent);
             self.world.tell(format_args!("partition {partition} has {} records at {from}", log.len()));
+        }
+        self.check_transactions(from);
+    }
+
+    fn check_transactions(&self, from: SocketAddr) {
+        for partition in 0..self.partitions {
+            let mut reader = CommittedReader::new(partition, self.history.clone(), self.ledger.clone());
+            let reading = async move || reader.read_all(&mut Client::connect(from, "reader").await?).await;
+            self.wait_for(&format!("{LEDGER}-{partition} at {from}"), until_done(reading));
+        }
+        for producer in 0..self.transactional {
+            let asking = async move || {
+                let group = name_of(producer);
+                let mut client = Client::connect_to_coordinator(&[from], Coordinated::Group, &group).await?;
+                stable_offset(&mut client, &group, (LEDGER, 0)).await
+            };
+            self.ledger.check(producer, self.wait_for("a stable offset", until_done(asking)));
         }
     }
 }
@@ -146,28 +226,22 @@ async fn create_topic(from: SocketAddr, topic: CreatableTopic) {
 }
 
 /// From the first record to the last that anybody was told of.
-async fn read_all(from: SocketAddr, partition: i32, history: &History) -> Vec<Value> {
-    let mut log = Vec::new();
+async fn read_all(from: SocketAddr, partition: i32, history: &History) -> io::Result<Vec<Value>> {
+    let mut client = Client::connect(from, "reader").await?;
+    let mut log = fetch(&mut client, history, (TOPIC, partition), 0, 0).await?;
+    while (log.len() as i64) < history.end(partition) {
+        log.extend(fetch(&mut client, history, (TOPIC, partition), log.len() as i64, 200).await?);
+    }
+    Ok(log)
+}
+
+pub(crate) async fn until_done<T>(mut attempt: impl AsyncFnMut() -> io::Result<T>) -> T {
     loop {
-        let reading = async {
-            let mut client = Client::connect(from, "reader").await?;
-            loop {
-                let read = fetch(&mut client, history, (TOPIC, partition), log.len() as i64, 0).await?;
-                log.extend_from_slice(&read);
-                if read.is_empty() && log.len() as i64 >= history.end(partition) {
-                    return std::io::Result::Ok(());
-                }
-                if read.is_empty() {
-                    host().sleep(Duration::from_millis(50)).await;
-                }
-            }
-        };
-        let read = reading.await;
-        tracing::debug!(partition, records = log.len(), ?read);
-        if read.is_ok() {
-            return log;
+        match attempt().await {
+            Ok(done) => return done,
+            Err(error) => tracing::debug!(%error, "tries again"),
         }
-        host().sleep(Duration::from_millis(50)).await;
+        host().sleep(Duration::from_millis(300)).await;
     }
 }
 

@@ -7,20 +7,20 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use protocol::error_code::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use protocol::messages::{
-    FetchRequest, FetchResponse, FindCoordinatorRequest, FindCoordinatorResponse, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
+    FetchRequest, FetchResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
+    OffsetFetchResponse,
 };
 use protocol::records::batch::{BatchView, batches};
 use protocol::records::record::records;
 use reactor::host;
 use storage::disk::memory::Random;
 
-use crate::client::{Client, PATIENCE, address};
+use crate::client::{Client, Coordinated, PATIENCE, passes};
 use crate::history::{History, Value};
 
 pub(crate) struct Consumer {
@@ -43,7 +43,6 @@ struct Committed {
 }
 
 const FETCH: i16 = 12;
-const FIND_COORDINATOR: i16 = 3;
 const OFFSET_COMMIT: i16 = 8;
 const OFFSET_FETCH: i16 = 7;
 
@@ -54,16 +53,13 @@ impl Consumer {
             // Whatever broke, it goes on from what the group remembers.
             let consumed = self.consume(&mut committed).await;
             tracing::debug!(consumer = self.number, ?consumed);
-            host().sleep(Duration::from_millis(self.random.below(200))).await;
+            host().sleep(Duration::from_millis(self.random.below(1000))).await;
         }
     }
 
     async fn consume(&mut self, committed: &mut Committed) -> io::Result<()> {
-        let mut client = Client::connect_to_any(&self.brokers, "consumer").await?;
-        let request = FindCoordinatorRequest { key: self.group(), ..FindCoordinatorRequest::default() };
-        let answer: FindCoordinatorResponse = client.ask(FIND_COORDINATOR, &request).await?;
-        passes(answer.error_code)?;
-        let mut group = Client::connect(address(&answer.host, answer.port), "consumer").await?;
+        let mut group =
+            Client::connect_to_coordinator(&self.brokers, Coordinated::Group, &self.group()).await?;
         let mut position = self.remembered(&mut group, committed).await?;
         let place = (&*self.topic, self.partition);
         let mut client = Client::connect_to_leader(&self.brokers, place, "consumer").await?;
@@ -84,15 +80,7 @@ impl Consumer {
     }
 
     async fn remembered(&self, client: &mut Client, committed: &mut Committed) -> io::Result<i64> {
-        let topic =
-            OffsetFetchRequestTopic { name: self.topic.clone(), partition_indexes: vec![self.partition] };
-        let request =
-            OffsetFetchRequest { group_id: self.group(), topics: Some(vec![topic]), ..Default::default() };
-        let answer: OffsetFetchResponse = client.ask(OFFSET_FETCH, &request).await?;
-        passes(answer.error_code)?;
-        let partition = &answer.topics[0].partitions[0];
-        passes(partition.error_code)?;
-        let found = partition.committed_offset.max(0);
+        let found = stable_offset(client, &self.group(), (&self.topic, self.partition)).await?.max(0);
         let is_known = found == committed.last || committed.unanswered.contains(&found);
         assert!(
             is_known,
@@ -106,24 +94,7 @@ impl Consumer {
     }
 
     async fn commit(&self, client: &mut Client, committed: &mut Committed, offset: i64) -> io::Result<()> {
-        let partition = OffsetCommitRequestPartition {
-            partition_index: self.partition,
-            committed_offset: offset,
-            committed_leader_epoch: -1,
-            committed_metadata: None,
-        };
-        let topic = OffsetCommitRequestTopic {
-            name: self.topic.clone(),
-            partitions: vec![partition],
-            ..Default::default()
-        };
-        let request = OffsetCommitRequest {
-            group_id: self.group(),
-            generation_id_or_member_epoch: -1,
-            group_instance_id: None,
-            topics: vec![topic],
-            ..Default::default()
-        };
+        let request = commit_request(&self.group(), (&self.topic, self.partition), offset);
         let is_new = committed.unanswered.insert(offset);
         let answer: OffsetCommitResponse = client.ask(OFFSET_COMMIT, &request).await?;
         passes(answer.topics[0].partitions[0].error_code)?;
@@ -135,13 +106,35 @@ impl Consumer {
     }
 }
 
-/// An error that passes ends the connection; any other ends the run.
-fn passes(code: i16) -> io::Result<()> {
-    match ErrorCode(code) {
-        ErrorCode::NONE => Ok(()),
-        error if error.is_retriable() => Err(io::Error::other(error.to_string())),
-        error => panic!("a consumer is refused: {error}"),
-    }
+pub(crate) fn commit_request(
+    group: &str,
+    (topic, partition_index): (&str, i32),
+    offset: i64,
+) -> OffsetCommitRequest {
+    let partitions = vec![OffsetCommitRequestPartition {
+        partition_index,
+        committed_offset: offset,
+        ..Default::default()
+    }];
+    let topic = OffsetCommitRequestTopic { name: topic.to_owned(), partitions, ..Default::default() };
+    OffsetCommitRequest { group_id: group.to_owned(), topics: vec![topic], ..Default::default() }
+}
+
+/// What a group remembers, once no transaction is about to change it.
+pub(crate) async fn stable_offset(
+    client: &mut Client,
+    group: &str,
+    (topic, partition): (&str, i32),
+) -> io::Result<i64> {
+    let topics =
+        Some(vec![OffsetFetchRequestTopic { name: topic.to_owned(), partition_indexes: vec![partition] }]);
+    let request =
+        OffsetFetchRequest { group_id: group.to_owned(), topics, require_stable: true, ..Default::default() };
+    let answer: OffsetFetchResponse = client.ask(OFFSET_FETCH, &request).await?;
+    passes(answer.error_code)?;
+    let partition = &answer.topics[0].partitions[0];
+    passes(partition.error_code)?;
+    Ok(partition.committed_offset)
 }
 
 /// What lies from an offset on, without a gap.
@@ -149,58 +142,71 @@ pub(crate) async fn fetch(
     client: &mut Client,
     history: &History,
     (topic, partition): (&str, i32),
-    offset: i64,
+    from: i64,
     patience_ms: i32,
 ) -> io::Result<Vec<Value>> {
-    let asked = FetchPartition {
-        partition,
-        fetch_offset: offset,
-        partition_max_bytes: FETCH_BYTES,
-        ..FetchPartition::default()
-    };
+    let known_end = history.end(partition);
+    let found =
+        fetch_partition(client, history, &fetch_request((topic, partition), from, patience_ms)).await?;
+    history.learn_end(partition, found.high_watermark, known_end);
+    let mut read = Vec::new();
+    for batch in batches(found.records.as_deref().unwrap_or_default()).map_while(Result::ok) {
+        for (offset, value) in values(&batch).filter(|(offset, _)| *offset >= from) {
+            assert_eq!(offset, from + read.len() as i64, "a consumer is shown a gap");
+            history.learn(partition, offset, value);
+            read.push(value);
+        }
+    }
+    Ok(read)
+}
+
+pub(crate) fn fetch_request(
+    (topic, partition): (&str, i32),
+    fetch_offset: i64,
+    patience_ms: i32,
+) -> FetchRequest {
+    let asked =
+        FetchPartition { partition, fetch_offset, partition_max_bytes: FETCH_BYTES, ..Default::default() };
     let topic = FetchTopic { topic: topic.to_owned(), partitions: vec![asked], ..FetchTopic::default() };
-    let request = FetchRequest {
+    FetchRequest {
         max_wait_ms: patience_ms,
         min_bytes: 1,
         max_bytes: FETCH_BYTES,
         session_epoch: -1,
         topics: vec![topic],
         ..FetchRequest::default()
-    };
-    let known_end = history.end(partition);
-    client.send(FETCH, &request).await?;
-    let answer: FetchResponse =
-        client.receive(PATIENCE + Duration::from_millis(patience_ms.unsigned_abs().into())).await?;
-    passes(answer.error_code)?;
-    let found = &answer.responses[0].partitions[0];
-    passes(found.error_code)?;
-    history.learn_end(partition, found.high_watermark, known_end);
-    let mut read = Vec::new();
-    for batch in batches(found.records.as_deref().unwrap_or_default()) {
-        // The last one may be cut off.
-        let Ok(batch) = batch else { break };
-        batch.verify_crc().expect("records are as they were sent");
-        take(&batch, offset, &mut read);
     }
-    for (value, offset) in read.iter().zip(offset..) {
-        history.learn(partition, offset, *value);
-    }
-    Ok(read)
 }
 
-fn take(batch: &BatchView<'_>, from: i64, read: &mut Vec<Value>) {
-    for record in records(batch.records_bytes(), batch.count()) {
-        let record = record.expect("a whole record");
-        let offset = batch.base_offset() + i64::from(record.offset_delta);
-        let expected = from + read.len() as i64;
-        if offset >= from {
-            assert_eq!(offset, expected, "a consumer is shown a gap");
-            let value = record.value.expect("a value");
-            let word =
-                |at: usize| u32::from_be_bytes([value[at], value[at + 1], value[at + 2], value[at + 3]]);
-            read.push(Value { producer: word(0), number: word(4) });
-        }
+/// The answer for the one partition that is asked for, checked for what holds whoever reads.
+pub(crate) async fn fetch_partition(
+    client: &mut Client,
+    history: &History,
+    request: &FetchRequest,
+) -> io::Result<PartitionData> {
+    client.send(FETCH, request).await?;
+    let patience = PATIENCE + Duration::from_millis(request.max_wait_ms.unsigned_abs().into());
+    let mut answer: FetchResponse = client.receive(patience).await?;
+    passes(answer.error_code)?;
+    let found = answer.responses[0].partitions.remove(0);
+    passes(found.error_code)?;
+    assert!(found.last_stable_offset <= found.high_watermark, "more is stable than all have");
+    // The last one may be cut off.
+    for batch in batches(found.records.as_deref().unwrap_or_default()).map_while(Result::ok) {
+        batch.verify_crc().expect("records are as they were sent");
+        assert!(batch.next_offset() <= found.high_watermark, "a consumer is shown what not all have");
+        let place = (&*request.topics[0].topic, found.partition_index);
+        history.learn_batch(place, batch.base_offset(), batch.leader_epoch(), batch.crc());
     }
+    Ok(found)
+}
+
+/// Each with its offset.
+pub(crate) fn values(batch: &BatchView<'_>) -> impl Iterator<Item = (i64, Value)> {
+    records(batch.records_bytes(), batch.count()).map(|record| {
+        let record = record.expect("a whole record");
+        (batch.offset_of(&record), Value::from_bytes(record.value.expect("a value")))
+    })
 }
 
 const FETCH_BYTES: i32 = 64 << 10;

@@ -4,18 +4,20 @@
 //! are done the way that Apache Kafka's controllers do them, without eligible leader replicas.
 
 mod elections;
+mod operator;
 mod service;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::rc::Rc;
+use std::task::Waker;
 use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::controller::{Command, Controller as Machine, Reply, Settings, UnfenceBroker};
 use cluster::metadata::features::{ELIGIBLE_LEADER_REPLICAS, FEATURES, Feature};
-use cluster::metadata::{MetadataRecord, Overrides, bootstrap};
+use cluster::metadata::{Image, MetadataRecord, Overrides, bootstrap};
 use cluster::quota::Mutations;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{
@@ -33,7 +35,7 @@ pub(crate) const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(
 const NODE_ID: i32 = 100;
 const EPOCH: i32 = 1;
 /// Kafka: broker.session.timeout.ms
-const SESSION: Duration = Duration::from_secs(9);
+const SESSION: Duration = Duration::from_secs(3);
 
 pub(crate) struct Controller {
     machine: Machine,
@@ -41,6 +43,8 @@ pub(crate) struct Controller {
     batches: Vec<Batch>,
     end_offset: i64,
     sessions: BTreeMap<i32, Session>,
+    /// Fetches that wait for the log to grow.
+    waiting: Vec<Waker>,
 }
 
 struct Batch {
@@ -59,7 +63,7 @@ struct Session {
 
 impl Controller {
     /// Starts one that is there for as long as its process lives.
-    pub(crate) fn start(world: &World) -> Rc<Process> {
+    pub(crate) fn start(world: &World) -> (Rc<Process>, Rc<RefCell<Self>>) {
         let settings = Settings {
             node_id: NODE_ID,
             num_partitions: 1,
@@ -68,7 +72,13 @@ impl Controller {
             statics: Overrides::default(),
         };
         let machine = Machine::new(CLUSTER_ID, settings);
-        let mut this = Self { machine, batches: Vec::new(), end_offset: 0, sessions: BTreeMap::new() };
+        let mut this = Self {
+            machine,
+            batches: Vec::new(),
+            end_offset: 0,
+            sessions: BTreeMap::new(),
+            waiting: Vec::new(),
+        };
         let process = Process::start(world, "controller", ADDRESS.ip(), 1, &[]);
         let features: Vec<Feature> =
             FEATURES.iter().filter(|it| it.name != ELIGIBLE_LEADER_REPLICAS).copied().collect();
@@ -76,11 +86,15 @@ impl Controller {
         let this = Rc::new(RefCell::new(this));
         process.spawn(0, service::serve(this.clone()));
         process.spawn(0, service::watch_sessions(this.clone()));
-        process
+        (process, this)
+    }
+
+    pub(crate) fn image(&self) -> &Image {
+        self.machine.image()
     }
 
     /// One batch. There is nobody else to ask, so it counts at once.
-    fn append(&mut self, records: Vec<MetadataRecord>) {
+    pub(crate) fn append(&mut self, records: Vec<MetadataRecord>) {
         if records.is_empty() {
             return;
         }
@@ -95,6 +109,7 @@ impl Controller {
         let mut batch = batch.build().expect("a small batch");
         stamp(&mut batch, base_offset, EPOCH, None);
         self.batches.push(Batch { end_offset: self.end_offset, bytes: batch.into() });
+        self.waiting.drain(..).for_each(Waker::wake);
     }
 
     fn decide(&mut self, command: Command) -> Reply {

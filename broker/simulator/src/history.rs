@@ -10,11 +10,30 @@ pub(crate) struct Value {
     pub(crate) number: u32,
 }
 
+impl Value {
+    pub(crate) fn to_bytes(self) -> Vec<u8> {
+        [self.producer.to_be_bytes(), self.number.to_be_bytes()].concat()
+    }
+
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
+        let word = |at: usize| u32::from_be_bytes(*bytes[at..].first_chunk().expect("a value of ours"));
+        Self { producer: word(0), number: word(4) }
+    }
+}
+
+/// A partition's batches by their offsets: leader epoch and checksum.
+type Batches = BTreeMap<i64, (i32, u32)>;
+
+#[derive(Default)]
 pub(crate) struct History {
+    /// By topic and partition, whichever replica showed them.
+    batches: RefCell<BTreeMap<(String, i32), Batches>>,
+    /// Members of the group, by partition and epoch.
+    owners: RefCell<BTreeMap<(i32, i32), String>>,
     /// By partition.
     told: RefCell<BTreeMap<i32, Told>>,
     /// A log's end as consumers see it never falls back. Kafka: a new leader may know it a little later.
-    ends_stay: bool,
+    pub(crate) ends_stay: bool,
 }
 
 #[derive(Default)]
@@ -27,11 +46,11 @@ struct Told {
 
 impl History {
     pub(crate) fn of_one_broker() -> Self {
-        Self { told: RefCell::default(), ends_stay: true }
+        Self { ends_stay: true, ..Self::default() }
     }
 
     pub(crate) fn of_a_cluster() -> Self {
-        Self { told: RefCell::default(), ends_stay: false }
+        Self::default()
     }
 
     /// A record lies at an offset, says the broker.
@@ -41,6 +60,22 @@ impl History {
         told.end = told.end.max(offset + 1);
         let known = *told.at.entry(offset).or_insert(value);
         assert_eq!(known, value, "partition {partition} has another record at {offset} than it had");
+    }
+
+    /// A replica shows a batch: all have the same one, and leader epochs rise with the offsets.
+    pub(crate) fn learn_batch(&self, (topic, partition): (&str, i32), offset: i64, epoch: i32, crc: u32) {
+        let mut all = self.batches.borrow_mut();
+        let batches = all.entry((topic.to_owned(), partition)).or_default();
+        let known = *batches.entry(offset).or_insert((epoch, crc));
+        assert_eq!(known, (epoch, crc), "replicas of {topic}-{partition} differ at {offset}");
+        let before = batches.range(..offset).next_back().map_or(epoch, |(_, (epoch, _))| *epoch);
+        assert!(before <= epoch, "the leader epoch of {topic}-{partition} goes back at {offset}");
+    }
+
+    pub(crate) fn learn_owner(&self, partition: i32, epoch: i32, member: &str) {
+        let mut owners = self.owners.borrow_mut();
+        let known = owners.entry((partition, epoch)).or_insert_with(|| member.to_owned());
+        assert_eq!(known, member, "partition {partition} has two owners in epoch {epoch}");
     }
 
     /// What no later answer may fall behind.
@@ -119,6 +154,20 @@ mod tests {
     #[should_panic(expected = "another record at 1")]
     fn an_offset_has_one_record_for_good() {
         told().learn(0, 1, value(2));
+    }
+
+    #[test]
+    #[should_panic(expected = "differ at 4")]
+    fn replicas_have_the_same_batches() {
+        let history = told();
+        [1, 2].into_iter().for_each(|epoch| history.learn_batch(("t", 0), 4, epoch, 99));
+    }
+
+    #[test]
+    #[should_panic(expected = "two owners")]
+    fn a_partition_has_one_owner() {
+        let history = told();
+        ["a", "b"].into_iter().for_each(|member| history.learn_owner(0, 3, member));
     }
 
     #[test]

@@ -6,10 +6,13 @@
 
 mod client;
 mod clients;
+mod committed;
 mod connection;
 mod consumer;
 mod controller;
 mod history;
+mod ledger;
+mod member;
 mod network;
 mod node;
 mod process;
@@ -18,4 +21,5 @@ pub mod single_broker;
 mod slow_disk;
 pub mod three_brokers;
 mod told;
+mod transactional;
 mod world;

@@ -22,14 +22,15 @@ fn main() -> ExitCode {
         Ok([count, first]) => (*count, *first),
         _ => return wrong_usage(),
     };
+    let mut failed = 0;
     for seed in first..first + count {
         if catch_unwind(|| run(seed, count == 1)).is_err() {
             eprintln!("seed {seed} failed; its story:  cargo run -p simulator -- {} 1 {seed}", arguments[0]);
-            return ExitCode::FAILURE;
+            failed += 1;
         }
     }
-    println!("{count} seeds held");
-    ExitCode::SUCCESS
+    println!("{} of {count} seeds held", count - failed);
+    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn wrong_usage() -> ExitCode {

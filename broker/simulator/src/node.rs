@@ -19,7 +19,7 @@ pub(crate) struct Node {
     pub(crate) address: SocketAddr,
     pub(crate) disk: MemoryDisk,
     /// What an operation of the disk takes, mostly at most.
-    disk_us_max: u64,
+    pub(crate) disk_us_max: u64,
     settings: Vec<String>,
     random: Random,
     running: Option<(Rc<Process>, Broker)>,

@@ -16,7 +16,7 @@ use protocol::records::builder::BatchBuilder;
 use reactor::host;
 use storage::disk::memory::Random;
 
-use crate::client::{Client, PATIENCE};
+use crate::client::{Client, PATIENCE, rest};
 use crate::history::{History, Value};
 
 pub(crate) struct Producer {
@@ -53,7 +53,7 @@ impl Producer {
             // Whatever broke, all that is not acknowledged is sent again, in its order.
             let delivered = self.deliver(id, under_way_max as usize, &mut waiting, &mut next).await;
             tracing::debug!(producer = self.number, waiting = waiting.len(), ?delivered);
-            host().sleep(Duration::from_millis(self.random.below(200))).await;
+            host().sleep(Duration::from_millis(self.random.below(1000))).await;
         }
     }
 
@@ -118,6 +118,7 @@ impl Producer {
                 error => panic!("producer {} is refused: {error}, {:?}", self.number, answer.error_message),
             }
             waiting.pop_front();
+            rest(&mut self.random, 8).await;
         }
     }
 
@@ -138,7 +139,7 @@ impl Producer {
                 0 => self.random.below(12_000),
                 _ => self.random.below(200),
             };
-            let mut value = [self.number.to_be_bytes(), number.to_be_bytes()].concat();
+            let mut value = Value { producer: self.number, number }.to_bytes();
             value.resize(value.len() + padding as usize, b'.');
             builder.append(host().wall_ms(), None, Some(&value), &[]).expect("a small batch");
         }
@@ -146,9 +147,12 @@ impl Producer {
     }
 
     fn request(&self, batch: &Batch) -> ProduceRequest {
-        let partition_data =
-            vec![PartitionProduceData { index: self.partition, records: Some(batch.bytes.clone()) }];
-        let topic = TopicProduceData { name: self.topic.clone(), partition_data, ..Default::default() };
-        ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 3000, topic_data: vec![topic] }
+        produce_request((&self.topic, self.partition), batch.bytes.clone())
     }
+}
+
+pub(crate) fn produce_request((topic, index): (&str, i32), batch: Bytes) -> ProduceRequest {
+    let partition_data = vec![PartitionProduceData { index, records: Some(batch) }];
+    let topic = TopicProduceData { name: topic.to_owned(), partition_data, ..Default::default() };
+    ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 3000, topic_data: vec![topic] }
 }

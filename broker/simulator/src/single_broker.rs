@@ -32,7 +32,7 @@ pub fn run(seed: u64, is_told: bool) -> u64 {
 fn run_once(seed: u64, is_told: bool) -> u64 {
     let mut run = Run::new(World::new(seed, is_told));
     run.start();
-    run.clients.create_topic(run.node.address, 1, &[]);
+    run.clients.create_topics(run.node.address, 1, &[]);
     run.clients.begin(&mut run.random);
     for _ in 0..3 + run.random.below(12) {
         run.something_happens();
@@ -105,13 +105,12 @@ impl Run {
         }
     }
 
-    /// For some steps, so that what comes next comes in the midst of something, or for some time.
+    /// Maybe for some time, and for some steps, so that what comes next comes in the midst of something.
     fn go_on(&mut self) {
         if self.random.one_in(3) {
             self.world.run_for(Duration::from_millis(self.random.below(3000)));
-        } else {
-            self.world.run_steps(self.random.below(3000));
         }
+        self.world.run_steps(self.random.below(3000));
     }
 
     fn heal(&mut self) {
@@ -151,8 +150,12 @@ pub(crate) fn settings(random: &mut Random) -> Vec<String> {
         format!("log.segment.bytes={segment_bytes}"),
         "offsets.topic.num.partitions=2".to_owned(),
         "transaction.state.log.num.partitions=2".to_owned(),
+        "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000".to_owned(),
         "tail_cache_bytes=1048576".to_owned(),
         "reserve_bytes=1048576".to_owned(),
     ]
     .into()
 }
+
+#[cfg(test)]
+mod tests;

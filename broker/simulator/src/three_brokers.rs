@@ -1,5 +1,6 @@
 //! Three brokers with copies of each other's partitions, and a controller that goes by what it hears.
 
+use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
@@ -22,7 +23,8 @@ const PATIENCE: Duration = Duration::from_secs(300);
 struct Run {
     world: World,
     random: Random,
-    controller: Rc<Process>,
+    controller: Rc<RefCell<Controller>>,
+    controllers_process: Rc<Process>,
     nodes: Vec<Node>,
     clients: Clients,
 }
@@ -39,7 +41,7 @@ fn run_once(seed: u64, is_told: bool) -> u64 {
     let mut run = Run::new(World::new(seed, is_told));
     (0..run.nodes.len()).for_each(|at| run.start(at));
     run.wait_for_all();
-    run.clients.create_topic(controller::ADDRESS, 3, &[("min.insync.replicas", "2")]);
+    run.clients.create_topics(controller::ADDRESS, 3, &[("min.insync.replicas", "2")]);
     run.clients.begin(&mut run.random);
     for _ in 0..3 + run.random.below(10) {
         run.something_happens();
@@ -52,19 +54,21 @@ fn run_once(seed: u64, is_told: bool) -> u64 {
 impl Run {
     fn new(world: World) -> Self {
         let mut random = world.fork_random();
-        let controller = Controller::start(&world);
+        let (controllers_process, controller) = Controller::start(&world);
         let mut settings = settings(&mut random);
         settings.extend([
             "process.roles=broker".to_owned(),
             format!("controller.quorum.bootstrap.servers={}", controller::ADDRESS),
             "controller.listener.names=CONTROLLER".to_owned(),
+            "broker.heartbeat.interval.ms=1000".to_owned(),
+            format!("replica.lag.time.max.ms={}", [1500, 4000, 30_000][random.below(3) as usize]),
             format!("cluster_id={CLUSTER_ID}"),
         ]);
         let nodes: Vec<Node> = (1..=3).map(|id| Node::new(&world, id, &settings)).collect();
         let brokers: Vec<SocketAddr> = nodes.iter().map(|node| node.address).collect();
         let partitions = 1 + random.below(3) as i32;
         let clients = Clients::new(&world, &brokers, partitions, History::of_a_cluster());
-        Self { world, random, controller, nodes, clients }
+        Self { world, random, controller, controllers_process, nodes, clients }
     }
 
     fn start(&mut self, at: usize) {
@@ -98,8 +102,11 @@ impl Run {
     fn something_happens(&mut self) {
         let at = self.random.below(self.nodes.len() as u64) as usize;
         let crash = if self.random.one_in(2) { Crash::Killed } else { Crash::PowerCut };
-        match self.random.below(16) {
-            0..3 => {}
+        match self.random.below(20) {
+            0..3 => self.operate("other replicas lead", Controller::elect_anybody),
+            16 => self.operate("replicas are taken away", |it| it.take_replicas(at as i32 + 1)),
+            17 => self.operate("replicas are given back", Controller::give_replicas),
+            18.. => self.elect_in_haste(),
             3..7 => self.nodes[at].crash(crash),
             7 => {
                 let patience = Duration::from_secs(self.random.below(40));
@@ -116,7 +123,7 @@ impl Run {
                 self.world.tell(format_args!("the disk of broker {} is full", at + 1));
                 self.nodes[at].disk.set_capacity(0);
             }
-            _ => {
+            15 => {
                 let offset_ms = self.random.below(7_200_000) as i64 - 3_600_000;
                 self.nodes[at].set_clock_offset_ms(offset_ms);
             }
@@ -127,6 +134,19 @@ impl Run {
         }
         if self.random.one_in(2) {
             self.start_all();
+        }
+    }
+
+    fn operate(&self, what: &str, change: impl FnOnce(&mut Controller)) {
+        self.world.tell(format_args!("{what}"));
+        self.controllers_process.on(0, || change(&mut self.controller.borrow_mut()));
+    }
+
+    /// Faster than brokers hear of it, and than answers come to what they asked before.
+    fn elect_in_haste(&mut self) {
+        for _ in 0..5 {
+            self.operate("other replicas lead", Controller::elect_anybody);
+            self.world.run_steps(self.random.below(400));
         }
     }
 
@@ -150,13 +170,12 @@ impl Run {
         }
     }
 
-    /// For some steps, so that what comes next comes in the midst of something, or for as long as a session lasts.
+    /// Maybe for as long as a session lasts, and for some steps, so that what comes next comes in the midst of something.
     fn go_on(&mut self) {
         if self.random.one_in(3) {
-            self.world.run_for(Duration::from_millis(self.random.below(12_000)));
-        } else {
-            self.world.run_steps(self.random.below(5000));
+            self.world.run_for(Duration::from_millis(self.random.below(5000)));
         }
+        self.world.run_steps(self.random.below(5000));
     }
 
     fn heal(&mut self) {
@@ -167,6 +186,7 @@ impl Run {
     /// With everything healed all clients get done, and every broker has what they were told.
     fn end(&mut self) {
         self.heal();
+        self.operate("replicas are given back", Controller::give_replicas);
         self.clients.finish();
         self.world.tell(format_args!("all is well again"));
         let until_ns = self.world.now_ns() + PATIENCE.as_nanos() as u64;
@@ -180,36 +200,24 @@ impl Run {
         self.check();
         self.clients.process.kill(Ends::Closed);
         self.nodes.iter_mut().for_each(|node| node.crash(Crash::Killed));
-        self.controller.kill(Ends::Closed);
+        self.controllers_process.kill(Ends::Closed);
     }
 
     fn check(&mut self) {
         self.start_all();
         self.wait_for_all();
+        self.wait_until_whole();
         self.nodes.iter().for_each(|node| self.clients.check(node.address));
+    }
+
+    fn wait_until_whole(&self) {
+        let until_ns = self.world.now_ns() + PATIENCE.as_nanos() as u64;
+        while !self.controller.borrow().is_whole() {
+            self.world.run_for(Duration::from_millis(100));
+            assert!(self.world.now_ns() < until_ns, "not every replica comes in sync");
+        }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// What had no room came again with each fetch, and was applied as often when there was room.
-    #[test]
-    fn a_member_without_room_applies_the_metadata_once() {
-        let mut run = Run::new(World::new(1, false));
-        run.start_all();
-        run.wait_for_all();
-        run.clients.create_topic(controller::ADDRESS, 3, &[("min.insync.replicas", "2")]);
-        run.nodes[1].disk.set_capacity(0);
-        // Leaders change, and a broker registers again.
-        run.nodes[0].crash(Crash::Killed);
-        run.world.run_for(Duration::from_secs(12));
-        run.start(0);
-        run.world.run_for(Duration::from_secs(12));
-        run.heal();
-        run.clients.begin(&mut run.random);
-        run.world.run_for(Duration::from_secs(2));
-        run.end();
-    }
-}
+mod tests;

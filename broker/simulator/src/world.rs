@@ -122,20 +122,8 @@ impl World {
             self.happen(due);
             return true;
         }
-        let ready: Vec<(Rc<Process>, usize)> = {
-            let processes = self.0.processes.borrow();
-            let cores = |it: &Rc<Process>| {
-                let it = it.clone();
-                (0..it.cores())
-                    .filter(|core| it.is_ready(*core))
-                    .map(|core| (it.clone(), core))
-                    .collect::<Vec<_>>()
-            };
-            processes.iter().flat_map(cores).collect()
-        };
-        if !ready.is_empty() {
-            let (process, core) = &ready[self.below(ready.len() as u64) as usize];
-            process.turn(*core);
+        if let Some((process, core)) = self.choose_ready() {
+            process.turn(core);
             self.0.now_ns.set(self.now_ns() + 1 + self.below(TURN_NS_MAX));
             return true;
         }
@@ -143,6 +131,20 @@ impl World {
         self.0.now_ns.set(due.0);
         self.happen(due);
         true
+    }
+
+    /// One of the cores that can go on, each as likely as the others.
+    fn choose_ready(&self) -> Option<(Rc<Process>, usize)> {
+        let (mut chosen, mut count) = (None, 0);
+        for process in self.0.processes.borrow().iter() {
+            for core in (0..process.cores()).filter(|core| process.is_ready(*core)) {
+                count += 1;
+                if self.below(count) == 0 {
+                    chosen = Some((process.clone(), core));
+                }
+            }
+        }
+        chosen
     }
 
     fn happen(&self, due: Due) {

@@ -1,4 +1,4 @@
-//! Hundreds of runs, each from its seed.
+//! Thousands of runs, each from its seed.
 //!
 //! `MILLSTREAM_SEED=n` runs one seed again and tells its story, `MILLSTREAM_SEEDS_TIMES=n` runs so many times as many.
 
@@ -9,8 +9,8 @@ use simulator::{single_broker, three_brokers};
 /// The same seed is the same run, and has the same number.
 type Scenario = fn(u64, bool) -> u64;
 
-const SINGLE_BROKER_SEEDS: u64 = 200;
-const THREE_BROKERS_SEEDS: u64 = 60;
+const SINGLE_BROKER_SEEDS: u64 = 1500;
+const THREE_BROKERS_SEEDS: u64 = 500;
 
 fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().and_then(|text| text.parse().ok())

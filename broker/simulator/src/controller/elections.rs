@@ -60,14 +60,10 @@ impl Controller {
     }
 
     fn change(&self, topic_id: Uuid, partition: &Partition, gone: i32) -> Option<PartitionChangeRecord> {
-        let brokers = &self.machine.image().brokers;
         let mut isr: Vec<i32> = partition.isr.iter().copied().filter(|id| *id != gone).collect();
-        let may_lead = |id: &&i32| {
-            **id != gone && isr.contains(*id) && brokers.get(*id).is_some_and(|it| it.is_active())
-        };
-        let leader = match partition.replicas.iter().find(may_lead) {
+        let leader = match self.candidates(partition).find(|id| *id != gone) {
             _ if partition.leader != gone => None,
-            Some(next) => Some(*next),
+            Some(next) => Some(next),
             None => Some(NO_LEADER),
         };
         if isr.is_empty() {

@@ -1,8 +1,10 @@
 //! How brokers reach the controller.
 
 use std::cell::RefCell;
+use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -23,6 +25,7 @@ use reactor::{Conn, host};
 use storage::disk::Class;
 
 use super::{ADDRESS, Controller, EPOCH, NODE_ID};
+use crate::client::within;
 
 /// What is asked of a controller here.
 const SERVED: &[ApiKey] = &[
@@ -36,7 +39,6 @@ const SERVED: &[ApiKey] = &[
     ApiKey::AssignReplicasToDirs,
 ];
 const REQUEST_BYTES_MAX: usize = 1 << 20;
-const LOOK_EVERY: Duration = Duration::from_millis(1);
 
 pub(super) async fn serve(controller: Rc<RefCell<Controller>>) {
     let listener = host().listen(ADDRESS, 100).expect("nobody else is there");
@@ -148,15 +150,21 @@ impl Controller {
 /// What a broker does not have of the metadata, as soon as there is something.
 async fn fetch(controller: &RefCell<Controller>, request: &FetchRequest) -> FetchResponse {
     let asked = &request.topics[0].partitions[0];
-    let until_ns = host().now_ns() + u64::from(request.max_wait_ms.unsigned_abs()) * 1_000_000;
-    while controller.borrow().end_offset <= asked.high_watermark.max(asked.fetch_offset)
-        && host().now_ns() < until_ns
-    {
-        host().sleep(LOOK_EVERY).await;
-    }
+    let grown = poll_fn(|context| {
+        let mut controller = controller.borrow_mut();
+        if controller.end_offset > asked.high_watermark.max(asked.fetch_offset) {
+            return Poll::Ready(());
+        }
+        controller.waiting.push(context.waker().clone());
+        Poll::Pending
+    });
+    // That there is nothing new is an answer, too.
+    let _ = within(Duration::from_millis(request.max_wait_ms.unsigned_abs().into()), grown).await;
     let controller = controller.borrow();
     let new = controller.batches.iter().filter(|batch| batch.end_offset > asked.fetch_offset);
-    let records: Vec<u8> = new.flat_map(|batch| batch.bytes.iter().copied()).collect();
+    // Kafka: the first batch is whole, and an answer may end anywhere behind it.
+    let bytes_max = new.clone().next().map_or(0, |first| first.bytes.len()) + host().random() as usize % 4000;
+    let records: Vec<u8> = new.flat_map(|batch| batch.bytes.iter().copied()).take(bytes_max).collect();
     let partition = PartitionData {
         high_watermark: controller.end_offset,
         last_stable_offset: controller.end_offset,

@@ -1,0 +1,66 @@
+//! A reader of committed records, who leaves out what was aborted the way that Kafka's clients do.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::rc::Rc;
+
+use protocol::messages::FetchRequest;
+use protocol::records::batch::batches;
+
+use crate::client::Client;
+use crate::consumer::{fetch_partition, fetch_request, values};
+use crate::history::History;
+use crate::ledger::{LEDGER, Ledger};
+
+pub(crate) struct CommittedReader {
+    partition: i32,
+    history: Rc<History>,
+    ledger: Rc<Ledger>,
+    position: i64,
+    /// Records that it was shown.
+    count: usize,
+    stable: i64,
+}
+
+impl CommittedReader {
+    pub(crate) fn new(partition: i32, history: Rc<History>, ledger: Rc<Ledger>) -> Self {
+        Self { partition, history, ledger, position: 0, count: 0, stable: 0 }
+    }
+
+    /// One fetch. Says the high watermark.
+    pub(crate) async fn read(&mut self, client: &mut Client, patience_ms: i32) -> io::Result<i64> {
+        let request = fetch_request((LEDGER, self.partition), self.position, patience_ms);
+        let request = FetchRequest { isolation_level: 1, ..request };
+        let found = fetch_partition(client, &self.history, &request).await?;
+        let stable = found.last_stable_offset;
+        assert!(stable >= self.stable || !self.history.ends_stay, "{stable} is stable after {}", self.stable);
+        self.stable = stable;
+        let (mut ahead, mut aborted) = (found.aborted_transactions.unwrap_or_default(), BTreeSet::new());
+        for batch in batches(found.records.as_deref().unwrap_or_default()).map_while(Result::ok) {
+            assert_eq!(batch.base_offset(), self.position, "a reader is shown a gap");
+            assert!(batch.next_offset() <= stable, "a reader is shown what is not stable");
+            self.position = batch.next_offset();
+            let begun = ahead.extract_if(.., |it| it.first_offset <= batch.last_offset());
+            aborted.extend(begun.map(|it| it.producer_id));
+            if batch.is_control() {
+                aborted.remove(&batch.producer_id());
+            } else if !aborted.contains(&batch.producer_id()) {
+                for entry in values(&batch) {
+                    self.ledger.learn_shown(self.partition, self.count, entry);
+                    self.count += 1;
+                }
+            }
+        }
+        Ok(found.high_watermark)
+    }
+
+    /// Never returns while a transaction hangs.
+    pub(crate) async fn read_all(&mut self, client: &mut Client) -> io::Result<()> {
+        let mut patience_ms = 0;
+        while self.read(client, patience_ms).await?.max(self.ledger.end(self.partition)) > self.position {
+            patience_ms = 200;
+        }
+        self.ledger.check_count(self.partition, self.count);
+        Ok(())
+    }
+}

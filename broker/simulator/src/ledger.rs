@@ -1,0 +1,141 @@
+//! What producers did in transactions, and what therefore a reader of committed records may see.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use crate::history::Value;
+
+/// The topic that is written in transactions. A record's value names its producer and its transaction.
+pub(crate) const LEDGER: &str = "ledger";
+
+#[derive(Default)]
+pub(crate) struct Ledger {
+    transactions: RefCell<BTreeMap<Value, Transaction>>,
+    /// By partition: the most that any reader was shown, from the beginning.
+    shown: RefCell<BTreeMap<i32, Vec<Entry>>>,
+}
+
+/// A record at its offset.
+pub(crate) type Entry = (i64, Value);
+
+#[derive(Default)]
+struct Transaction {
+    fate: Fate,
+    /// Partition and offset of what was acknowledged. A commit is asked for only when everything is.
+    records: Vec<(i32, i64)>,
+}
+
+/// As far as its producer knows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Fate {
+    /// Open, given up or aborted.
+    #[default]
+    NotCommitted,
+    /// A commit was asked for.
+    Unknown,
+    Committed,
+}
+
+impl Ledger {
+    pub(crate) fn learn_record(&self, transaction: Value, partition: i32, offset: i64) {
+        self.transactions.borrow_mut().entry(transaction).or_default().records.push((partition, offset));
+    }
+
+    pub(crate) fn learn_fate(&self, transaction: Value, fate: Fate) {
+        self.transactions.borrow_mut().entry(transaction).or_default().fate = fate;
+    }
+
+    /// Behind the last record that was acknowledged.
+    pub(crate) fn end(&self, partition: i32) -> i64 {
+        let transactions = self.transactions.borrow();
+        let records = transactions.values().flat_map(|it| &it.records);
+        records.filter(|(of, _)| *of == partition).map(|(_, offset)| offset + 1).max().unwrap_or(0)
+    }
+
+    /// A reader who was shown `count` records of a partition is shown one more.
+    pub(crate) fn learn_shown(&self, partition: i32, count: usize, entry: Entry) {
+        let (offset, value) = entry;
+        let transactions = self.transactions.borrow();
+        let transaction = transactions.get(&value).filter(|it| it.fate != Fate::NotCommitted);
+        let Some(transaction) = transaction else { panic!("{value:?} is shown, and nobody committed it") };
+        assert!(transaction.records.contains(&(partition, offset)), "{value:?} is there twice, at {offset}");
+        let mut shown = self.shown.borrow_mut();
+        let shown = shown.entry(partition).or_default();
+        if count == shown.len() {
+            let before = shown.iter().rfind(|(_, it)| it.producer == value.producer);
+            assert!(before.is_none_or(|(_, before)| *before <= value), "{value:?} is behind {before:?}");
+            shown.push(entry);
+        }
+        assert_eq!(shown[count], entry, "readers of partition {partition} are shown different records");
+    }
+
+    /// A reader has come to the end, and was shown so many.
+    pub(crate) fn check_count(&self, partition: i32, count: usize) {
+        let known = self.shown.borrow().get(&partition).map_or(0, Vec::len);
+        assert_eq!(count, known, "partition {partition} has lost committed records");
+    }
+
+    /// When all partitions are read: each transaction of a producer is there whole or not at all, and the `offset` of its group is
+    /// that of the last one that is.
+    pub(crate) fn check(&self, producer: u32, offset: i64) {
+        let (transactions, shown) = (self.transactions.borrow(), self.shown.borrow());
+        let mut last = -1;
+        for (value, transaction) in transactions.iter().filter(|(it, _)| it.producer == producer) {
+            let is_shown = |(partition, offset): &&(i32, i64)| {
+                shown.get(partition).is_some_and(|shown| shown.binary_search(&(*offset, *value)).is_ok())
+            };
+            let count = transaction.records.iter().filter(is_shown).count();
+            if count > 0 || transaction.fate == Fate::Committed {
+                assert_eq!(count, transaction.records.len(), "{value:?} is not whole");
+                last = value.number.into();
+            }
+        }
+        assert_eq!(offset, last, "the offset of producer {producer} has not moved with its records");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const VALUE: Value = Value { producer: 7, number: 3 };
+
+    /// A transaction with one record in each of two partitions, of which so many are shown.
+    fn check(fate: Fate, shown: i32, offset: i64) {
+        let ledger = Ledger::default();
+        (0..2).for_each(|partition| ledger.learn_record(VALUE, partition, 5));
+        ledger.learn_fate(VALUE, fate);
+        (0..shown).for_each(|partition| ledger.learn_shown(partition, 0, (5, VALUE)));
+        ledger.check(VALUE.producer, offset);
+    }
+
+    #[test]
+    fn a_commit_without_an_answer_may_go_either_way() {
+        check(Fate::Unknown, 0, -1);
+        check(Fate::Unknown, 2, 3);
+    }
+
+    #[test]
+    #[should_panic(expected = "nobody committed it")]
+    fn an_aborted_record_is_seen() {
+        check(Fate::NotCommitted, 1, -1);
+    }
+
+    #[test]
+    #[should_panic(expected = "is not whole")]
+    fn a_torn_transaction_is_seen() {
+        check(Fate::Unknown, 1, 3);
+    }
+
+    #[test]
+    #[should_panic(expected = "is not whole")]
+    fn a_lost_transaction_is_missed() {
+        check(Fate::Committed, 0, -1);
+    }
+
+    #[test]
+    #[should_panic(expected = "has not moved with its records")]
+    fn an_offset_without_its_records_is_seen() {
+        check(Fate::Unknown, 0, 3);
+    }
+}

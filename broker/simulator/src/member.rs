@@ -1,0 +1,98 @@
+//! A member of a consumer group that comes and goes. No partition is two members' in one epoch, and who has left commits nothing.
+
+use std::cell::Cell;
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use protocol::error_code::ErrorCode;
+use protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, OffsetCommitRequest, OffsetCommitResponse,
+};
+use reactor::host;
+use storage::disk::memory::Random;
+
+use crate::client::{Client, Coordinated, passes};
+use crate::consumer::commit_request;
+use crate::history::History;
+
+pub(crate) struct Member {
+    pub(crate) brokers: Rc<[SocketAddr]>,
+    pub(crate) topic: String,
+    pub(crate) random: Random,
+    pub(crate) history: Rc<History>,
+    pub(crate) is_over: Rc<Cell<bool>>,
+}
+
+const GROUP: &str = "members";
+const HEARTBEAT: i16 = 1;
+const OFFSET_COMMIT: i16 = 9;
+const LEAVES: i32 = -1;
+
+impl Member {
+    pub(crate) async fn run(mut self) {
+        let mut heartbeat = self.newcomer();
+        while !self.is_over.get() {
+            if self.stay(&mut heartbeat).await.is_ok() {
+                heartbeat = self.newcomer();
+            }
+            host().sleep(Duration::from_millis(self.random.below(2000))).await;
+        }
+    }
+
+    fn newcomer(&mut self) -> ConsumerGroupHeartbeatRequest {
+        ConsumerGroupHeartbeatRequest {
+            group_id: GROUP.to_owned(),
+            member_id: format!("member-{:x}", self.random.any()),
+            rebalance_timeout_ms: 5000,
+            subscribed_topic_names: Some(vec![self.topic.clone()]),
+            topic_partitions: Some(Vec::new()),
+            ..ConsumerGroupHeartbeatRequest::default()
+        }
+    }
+
+    /// Until it is a member no more, or its coordinator is lost.
+    async fn stay(&mut self, heartbeat: &mut ConsumerGroupHeartbeatRequest) -> io::Result<()> {
+        let mut client = Client::connect_to_coordinator(&self.brokers, Coordinated::Group, GROUP).await?;
+        while !self.is_over.get() {
+            let answer: ConsumerGroupHeartbeatResponse = client.ask(HEARTBEAT, heartbeat).await?;
+            let error = ErrorCode(answer.error_code);
+            if matches!(error, ErrorCode::FENCED_MEMBER_EPOCH | ErrorCode::UNKNOWN_MEMBER_ID) {
+                return Ok(());
+            }
+            passes(answer.error_code)?;
+            assert!(answer.member_epoch >= heartbeat.member_epoch, "a member's epoch goes back");
+            heartbeat.member_epoch = answer.member_epoch;
+            if let Some(assignment) = answer.assignment {
+                let topics = assignment.topic_partitions.into_iter();
+                let owned =
+                    topics.map(|it| TopicPartitions { topic_id: it.topic_id, partitions: it.partitions });
+                heartbeat.topic_partitions = Some(owned.collect());
+            }
+            for partition in heartbeat.topic_partitions.iter().flatten().flat_map(|it| &it.partitions) {
+                self.history.learn_owner(*partition, heartbeat.member_epoch, &heartbeat.member_id);
+            }
+            if self.random.one_in(8) {
+                return self.leave(&mut client, heartbeat).await;
+            }
+            host().sleep(Duration::from_millis(self.random.below(1000))).await;
+        }
+        Ok(())
+    }
+
+    async fn leave(&self, client: &mut Client, heartbeat: &ConsumerGroupHeartbeatRequest) -> io::Result<()> {
+        let leaving = ConsumerGroupHeartbeatRequest { member_epoch: LEAVES, ..heartbeat.clone() };
+        let left: ConsumerGroupHeartbeatResponse = client.ask(HEARTBEAT, &leaving).await?;
+        let request = OffsetCommitRequest {
+            member_id: heartbeat.member_id.clone(),
+            generation_id_or_member_epoch: heartbeat.member_epoch,
+            ..commit_request(GROUP, (&self.topic, 0), 0)
+        };
+        let answer: OffsetCommitResponse = client.ask(OFFSET_COMMIT, &request).await?;
+        let is_committed = answer.topics[0].partitions[0].error_code == 0;
+        assert!(left.error_code != 0 || !is_committed, "a member that has left commits an offset");
+        Ok(())
+    }
+}

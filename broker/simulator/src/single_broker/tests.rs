@@ -1,0 +1,134 @@
+//! How long a broker lets somebody wait: in virtual time, which a busy machine does not stretch.
+
+use protocol::error_code::ErrorCode;
+use protocol::messages::delete_topics_request::DeleteTopicState;
+use protocol::messages::fetch_request::FetchPartition;
+use protocol::messages::fetch_response::PartitionData;
+use protocol::messages::{
+    DeleteTopicsRequest, DeleteTopicsResponse, FetchRequest, FetchResponse, InitProducerIdRequest,
+    InitProducerIdResponse, MetadataRequest, MetadataResponse, ProduceRequest, ProduceResponse,
+};
+use protocol::records::batch::BatchHeader;
+use protocol::records::builder::BatchBuilder;
+use reactor::host;
+
+use super::*;
+use crate::client::{Client, Coordinated};
+use crate::clients::{TOPIC, until_done};
+use crate::consumer::fetch_request;
+use crate::producer::produce_request;
+
+const WAIT_MS: i32 = 5000;
+/// What the network may add.
+const SLACK_MS: i32 = 100;
+
+/// Two clients of a broker whose topic has a partition on each of two cores.
+fn check(story: impl AsyncFnOnce(&mut Client, &mut Client) + Copy + 'static) {
+    for seed in 0..20 {
+        let mut run = Run::new(World::new(seed, false));
+        let address = run.node.address;
+        run.clients = Clients::new(&run.world, &[address], 2, History::of_one_broker());
+        run.node.disk_us_max = 0;
+        run.node.start(2);
+        run.clients.create_topics(address, 1, &[]);
+        run.clients.wait_for("the story's end", async move {
+            let connect =
+                async || Client::connect_to_coordinator(&[address], Coordinated::Transaction, "t").await;
+            story(&mut until_done(connect).await, &mut until_done(connect).await).await;
+        });
+    }
+}
+
+/// Fetches. After one second something happens; the answer has to come after `due_ms`.
+async fn answered(
+    client: &mut Client,
+    (version, request): (i16, &FetchRequest),
+    meanwhile: impl Future<Output = ()>,
+    due_ms: i32,
+) -> Vec<PartitionData> {
+    let began_ns = host().now_ns();
+    client.send(version, request).await.unwrap();
+    host().sleep(Duration::from_secs(1)).await;
+    meanwhile.await;
+    let mut answer: FetchResponse = client.receive(PATIENCE).await.unwrap();
+    let took_ms = ((host().now_ns() - began_ns) / 1_000_000) as i32;
+    assert!((due_ms..due_ms + SLACK_MS).contains(&took_ms), "after {took_ms} ms, not {due_ms}");
+    answer.responses.remove(0).partitions
+}
+
+async fn produce(client: &mut Client, header: BatchHeader) {
+    let transactional_id = header.transactional.then(|| "t".to_owned());
+    let mut batch = BatchBuilder::new(header);
+    batch.append(host().wall_ms(), None, Some(b"x"), &[]).unwrap();
+    let request =
+        ProduceRequest { transactional_id, ..produce_request((TOPIC, 0), batch.build().unwrap().into()) };
+    let answer: ProduceResponse = client.ask(12, &request).await.unwrap();
+    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+}
+
+fn has_records(found: &[PartitionData]) -> bool {
+    found.iter().any(|it| it.records.as_ref().is_some_and(|records| !records.is_empty()))
+}
+
+#[test]
+fn a_wait_ends_with_nothing_when_its_time_is_over() {
+    check(async |consumer, producer| {
+        produce(producer, BatchHeader::default()).await;
+        let mut request = fetch_request((TOPIC, 0), 1, WAIT_MS);
+        let partitions = &mut request.topics[0].partitions;
+        partitions.push(FetchPartition { partition: 1, fetch_offset: 0, ..partitions[0].clone() });
+        for _ in 0..3 {
+            let found = answered(consumer, (12, &request), async {}, WAIT_MS).await;
+            assert!(!has_records(&found));
+            assert_eq!((found[0].high_watermark, found[1].high_watermark), (1, 0));
+        }
+    });
+}
+
+#[test]
+fn who_waits_for_committed_records_is_not_woken_by_others() {
+    check(async |consumer, producer| {
+        let plain = BatchHeader::default;
+        let from = |offset, isolation_level| FetchRequest {
+            isolation_level,
+            ..fetch_request((TOPIC, 0), offset, WAIT_MS)
+        };
+        // Where no transaction is open whatever comes can be read.
+        assert!(has_records(&answered(consumer, (12, &from(0, 1)), produce(producer, plain()), 1000).await));
+        let transactional_id = Some("t".to_owned());
+        let request =
+            InitProducerIdRequest { transactional_id, transaction_timeout_ms: 60_000, ..Default::default() };
+        let InitProducerIdResponse { producer_id, producer_epoch, .. } =
+            producer.ask(5, &request).await.unwrap();
+        produce(
+            producer,
+            BatchHeader { transactional: true, producer_id, producer_epoch, base_sequence: 0, ..plain() },
+        )
+        .await;
+        assert!(!has_records(
+            &answered(consumer, (12, &from(1, 1)), produce(producer, plain()), WAIT_MS).await
+        ));
+        assert!(has_records(&answered(consumer, (12, &from(3, 0)), produce(producer, plain()), 1000).await));
+    });
+}
+
+#[test]
+fn a_waiting_fetch_hears_that_its_topic_is_gone() {
+    for version in [12, 13] {
+        check(async move |consumer, admin| {
+            let all = MetadataRequest { topics: None, ..Default::default() };
+            let known: MetadataResponse = admin.ask(12, &all).await.unwrap();
+            let name = Some(TOPIC.to_owned());
+            let mut request = fetch_request((TOPIC, 0), 0, WAIT_MS);
+            request.topics[0].topic_id = known.topics.iter().find(|it| it.name == name).unwrap().topic_id;
+            let deleting = async {
+                let topics = vec![DeleteTopicState { name, ..Default::default() }];
+                let request = DeleteTopicsRequest { topics, timeout_ms: 10_000, ..Default::default() };
+                let deleted: DeleteTopicsResponse = admin.ask(6, &request).await.unwrap();
+                assert_eq!(deleted.responses[0].error_code, 0);
+            };
+            let found = answered(consumer, (version, &request), deleting, 1000).await;
+            assert_eq!(ErrorCode(found[0].error_code), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        });
+    }
+}

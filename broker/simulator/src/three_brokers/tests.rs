@@ -1,0 +1,229 @@
+//! Stories that chance would seldom tell.
+
+use cluster::metadata::{MetadataRecord, ResourceKind};
+use protocol::error_code::ErrorCode;
+use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use protocol::messages::{
+    ConfigRecord, DeleteRecordsRequest, DeleteRecordsResponse, FetchResponse, Message, PartitionChangeRecord,
+    ProduceRequest, ProduceResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+};
+use protocol::records::batch::BatchHeader;
+use protocol::records::builder::BatchBuilder;
+use storage::disk::memory::{Fault, Operation};
+
+use super::*;
+use crate::client::Client;
+use crate::clients::TOPIC;
+use crate::consumer::fetch_request;
+use crate::producer::produce_request;
+
+const FIRST_SEGMENT: &str = "orders-0/00000000000000000000.log";
+
+impl Run {
+    /// All are in sync, and the first broker leads.
+    fn whole(seed: u64, settings: &[(&str, &str)]) -> Self {
+        let mut run = Self::new(World::new(seed, false));
+        run.start_all();
+        run.wait_for_all();
+        run.clients.create_topics(controller::ADDRESS, 3, settings);
+        run.elect(1);
+        run
+    }
+
+    fn elect(&self, leader: i32) {
+        self.wait_until_whole();
+        let change = PartitionChangeRecord { leader, ..PartitionChangeRecord::default() };
+        self.operate("an election", |it| it.change_each(|_, _| Some(change.clone())));
+        self.world.run_for(Duration::from_secs(5));
+    }
+
+    fn ask<Q: Message + 'static, A: Message + 'static>(&self, at: usize, version: i16, request: Q) -> A {
+        let address = self.nodes[at].address;
+        self.clients.wait_for(Q::NAME, async move {
+            let mut client = Client::connect(address, "test").await.unwrap();
+            client.send(version, &request).await.unwrap();
+            client.receive(PATIENCE).await.unwrap()
+        })
+    }
+
+    /// A record of so many bytes, always with the same key.
+    fn produce(&self, bytes: usize, acks: i16) -> ErrorCode {
+        let mut batch = BatchBuilder::new(BatchHeader::default());
+        batch.append(-1, Some(b"key"), Some(&vec![b'.'; bytes]), &[]).unwrap();
+        let request = produce_request((TOPIC, 0), batch.build().unwrap().into());
+        let answer: ProduceResponse = self.ask(0, 9, ProduceRequest { acks, timeout_ms: 10_000, ..request });
+        ErrorCode(answer.responses[0].partition_responses[0].error_code)
+    }
+
+    /// How many bytes a consumer gets from the beginning.
+    fn fetch(&self, at: usize) -> Result<usize, ErrorCode> {
+        let answer: FetchResponse = self.ask(at, 12, fetch_request((TOPIC, 0), 0, 0));
+        let found = &answer.responses[0].partitions[0];
+        match ErrorCode(found.error_code) {
+            ErrorCode::NONE => Ok(found.records.as_ref().map_or(0, |records| records.len())),
+            error => Err(error),
+        }
+    }
+
+    /// Who is in sync stays so, for all that the brokers know.
+    fn silence_controller(&self) {
+        self.nodes.iter().for_each(|node| self.world.cut(controller::ADDRESS.ip(), node.address.ip()));
+    }
+}
+
+/// What had no room came again with each fetch, and was applied as often when there was room.
+#[test]
+fn a_member_without_room_applies_the_metadata_once() {
+    let mut run = Run::whole(1, &[("min.insync.replicas", "2")]);
+    run.nodes[1].disk.set_capacity(0);
+    // Leaders change, and a broker registers again.
+    run.nodes[0].crash(Crash::Killed);
+    run.world.run_for(Duration::from_secs(12));
+    run.start(0);
+    run.world.run_for(Duration::from_secs(12));
+    run.heal();
+    run.clients.begin(&mut run.random);
+    run.world.run_for(Duration::from_secs(2));
+    run.end();
+}
+
+#[test]
+fn a_follower_does_not_vouch_for_what_it_could_not_write() {
+    for seed in 0..4 {
+        let run = Run::whole(seed, &[]);
+        assert_eq!(run.produce(100, -1), ErrorCode::NONE);
+        run.silence_controller();
+        run.nodes[1].disk.fail(Fault::on(Operation::Write).path("orders-0/").sticky());
+        assert_eq!(run.produce(500_000, -1), ErrorCode::REQUEST_TIMED_OUT, "seed {seed}");
+    }
+}
+
+#[test]
+fn damage_that_a_reader_meets_is_repaired_wherever_the_broker_dies() {
+    for seed in 0..60 {
+        let mut run = Run::whole(seed, &[("segment.bytes", "1048576")]);
+        (0..4).for_each(|_| assert_eq!(run.produce(600_000, -1), ErrorCode::NONE));
+        let (sound, at) = (run.fetch(2), seed as usize % 2);
+        run.world.run_for(Duration::from_secs(10));
+        run.nodes[at].disk.flip_bit(FIRST_SEGMENT, 1000, 3);
+        assert_eq!(run.fetch(at), Err(ErrorCode::KAFKA_STORAGE_ERROR), "seed {seed}");
+        if seed >= 4 {
+            run.world.run_steps(run.random.below(1500));
+            run.nodes[at].crash(if seed % 4 < 2 { Crash::Killed } else { Crash::PowerCut });
+            run.wait_for_all();
+        }
+        let is_repaired = (0..30).any(|_| {
+            run.world.run_for(Duration::from_secs(1));
+            run.fetch(at) == sound
+        });
+        assert!(is_repaired, "seed {seed}");
+        run.elect(at as i32 + 1);
+        assert_eq!(run.fetch(at), sound, "seed {seed}");
+    }
+}
+
+/// Kafka: with eligible leader replicas the last one in sync leaves the set, too.
+#[test]
+fn the_only_copy_that_has_everything_is_not_made_anew() {
+    let mut run = Run::whole(1, &[]);
+    run.nodes[1..].iter_mut().for_each(|node| node.crash(Crash::Killed));
+    assert_eq!(run.produce(100, -1), ErrorCode::NONE);
+    run.nodes[0].disk.fail(Fault::on(Operation::Write).path("orders-0/").sticky());
+    assert_eq!(run.produce(500_000, -1), ErrorCode::KAFKA_STORAGE_ERROR);
+    run.world.run_for(Duration::from_secs(5));
+    run.nodes[0].disk.heal();
+    let (isr, eligible_leader_replicas) = (Some(Vec::new()), Some(vec![1]));
+    let change = PartitionChangeRecord { isr, eligible_leader_replicas, leader: -1, ..Default::default() };
+    run.operate("nobody is in sync", |it| it.change_each(|_, _| Some(change.clone())));
+    run.world.run_for(Duration::from_secs(10));
+    assert!(run.nodes[0].disk.contents(FIRST_SEGMENT).is_some());
+}
+
+#[test]
+fn records_are_deleted_on_every_replica_when_that_is_acknowledged() {
+    let run = Run::whole(1, &[]);
+    (0..2).for_each(|_| assert_eq!(run.produce(100, -1), ErrorCode::NONE));
+    let delete = |offset| {
+        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
+        let topics = vec![DeleteRecordsTopic { name: TOPIC.to_owned(), partitions }];
+        let answer: DeleteRecordsResponse = run.ask(0, 2, DeleteRecordsRequest { topics, timeout_ms: 5000 });
+        let result = &answer.topics[0].partitions[0];
+        (ErrorCode(result.error_code), result.low_watermark)
+    };
+    assert_eq!(delete(1), (ErrorCode::NONE, 1));
+    assert_eq!([run.fetch(1), run.fetch(2)], [Err(ErrorCode::OFFSET_OUT_OF_RANGE); 2]);
+    run.world.cut(run.nodes[0].address.ip(), run.nodes[1].address.ip());
+    assert_eq!(delete(2), (ErrorCode::REQUEST_TIMED_OUT, 1));
+}
+
+/// The newer value may be cut off after an election; then the key would have none.
+#[test]
+fn a_value_is_not_compacted_away_for_one_that_others_lack() {
+    let mut run = Run::whole(1, &[("cleanup.policy", "compact"), ("segment.bytes", "1048576")]);
+    assert_eq!(run.produce(100, -1), ErrorCode::NONE);
+    let acknowledged = run.fetch(0);
+    run.silence_controller();
+    run.nodes[1..].iter_mut().for_each(|node| node.crash(Crash::Killed));
+    (0..4).for_each(|_| assert_eq!(run.produce(600_000, 1), ErrorCode::NONE));
+    run.world.run_for(Duration::from_secs(60));
+    assert_eq!(run.fetch(0), acknowledged);
+}
+
+#[test]
+fn a_new_replica_is_copied_at_the_rate_that_either_side_is_held_to() {
+    for (seed, side) in (0..6).zip(["leader", "follower"].into_iter().cycle()) {
+        let run = Run::whole(seed, &[(&format!("{side}.replication.throttled.replicas"), "*")]);
+        let rate = MetadataRecord::Config(ConfigRecord {
+            resource_type: ResourceKind::Broker as i8,
+            resource_name: String::new(),
+            name: format!("{side}.replication.throttled.rate"),
+            value: Some("1000000".to_owned()),
+        });
+        run.operate("a throttle is set", |it| it.append(vec![rate]));
+        run.operate("replicas are taken away", |it| it.take_replicas(3));
+        run.elect(1);
+        let seconds = |work: &dyn Fn()| {
+            let began_ns = run.world.now_ns();
+            work();
+            (run.world.now_ns() - began_ns) / 1_000_000_000
+        };
+        let in_sync =
+            seconds(&|| (0..100).for_each(|_| assert_eq!(run.produce(200_000, -1), ErrorCode::NONE)));
+        assert!(in_sync < 12, "{side}: those in sync are held up for {in_sync} s");
+        run.operate("replicas are given back", Controller::give_replicas);
+        let anew = seconds(&|| run.wait_until_whole());
+        assert!((17..26).contains(&anew), "{side}: 20 MB in {anew} s");
+    }
+}
+
+/// Kafka: its coordinator tries again after NOT_LEADER_OR_FOLLOWER, and gives up after what says that it is late. Of other errors it
+/// knows nothing, and the transaction hangs.
+#[test]
+fn the_end_of_a_transaction_is_refused_in_words_that_coordinators_know() {
+    let mut run = Run::whole(1, &[]);
+    run.clients.begin(&mut run.random);
+    run.world.run_for(Duration::from_secs(3));
+    run.clients.finish();
+    assert!(run.clients.are_done_within(PATIENCE));
+    run.elect(1);
+    for name in [TOPIC, "__consumer_offsets"] {
+        let end = |at, producer_epoch, coordinator_epoch| {
+            let topics = vec![WritableTxnMarkerTopic { name: name.to_owned(), partition_indexes: vec![0] }];
+            let marker = WritableTxnMarker {
+                producer_id: 1 << 40,
+                producer_epoch,
+                coordinator_epoch,
+                topics,
+                ..Default::default()
+            };
+            let answer: WriteTxnMarkersResponse =
+                run.ask(at, 1, WriteTxnMarkersRequest { markers: vec![marker] });
+            ErrorCode(answer.markers[0].topics[0].partitions[0].error_code)
+        };
+        assert_eq!(end(1, 5, 5), ErrorCode::NOT_LEADER_OR_FOLLOWER, "{name}");
+        assert_eq!(end(0, 5, 5), ErrorCode::NONE, "{name}");
+        assert_eq!(end(0, 4, 5), ErrorCode::INVALID_PRODUCER_EPOCH, "{name}");
+        assert_eq!(end(0, 5, 4), ErrorCode::TRANSACTION_COORDINATOR_FENCED, "{name}");
+    }
+}
