@@ -122,10 +122,10 @@ fn wait_for_replicas(
 
 /// Says which offset was meant.
 async fn delete_before(partition: &Rc<Partition>, offset: i64) -> Result<i64, ErrorCode> {
+    partition.check_led()?;
     if !partition.settings.borrow().config.cleanup_delete {
         return Err(ErrorCode::POLICY_VIOLATION);
     }
-    partition.check_led()?;
     let log = partition.opened().await.map_err(|error| error_code(&error))?;
     let high_watermark = partition.high_watermark(&log);
     let offset = if offset == TO_HIGH_WATERMARK { high_watermark } else { offset };
