@@ -48,10 +48,12 @@ impl Client {
         Ok(Self { conn, name: name.to_owned(), received, asked, next: 0 })
     }
 
-    /// Connects to whoever leads a partition, as one of the brokers knows it.
+    /// Connects to whoever leads a partition, as one of the brokers knows it. Kafka: one that knows an older `epoch` than the client
+    /// is not believed (KIP-320).
     pub(crate) async fn connect_to_leader(
         brokers: &[SocketAddr],
         (topic, partition): (&str, i32),
+        epoch: &mut i32,
         name: &str,
     ) -> io::Result<Self> {
         let mut client = Self::connect_to_any(brokers, name).await?;
@@ -63,8 +65,11 @@ impl Client {
         };
         let answer: MetadataResponse = client.ask(METADATA, &request).await?;
         let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        let leader = partitions.into_iter().find(|it| it.partition_index == partition).map(|it| it.leader_id);
-        let leader = answer.brokers.iter().find(|broker| Some(broker.node_id) == leader);
+        let known =
+            partitions.into_iter().find(|it| it.partition_index == partition && it.leader_epoch >= *epoch);
+        let known = known.ok_or(ErrorKind::HostUnreachable)?;
+        *epoch = known.leader_epoch;
+        let leader = answer.brokers.iter().find(|broker| broker.node_id == known.leader_id);
         let leader = leader.ok_or(ErrorKind::HostUnreachable)?;
         Self::connect(address(&leader.host, leader.port), name).await
     }

@@ -19,7 +19,7 @@ use crate::ledger::{LEDGER, Ledger};
 use crate::member::Member;
 use crate::process::Process;
 use crate::producer::Producer;
-use crate::transactional::{Life, TransactionalProducer, name_of};
+use crate::transactional::{Session, TransactionalProducer, name_of};
 use crate::world::World;
 
 pub(crate) const TOPIC: &str = "orders";
@@ -88,6 +88,7 @@ impl Clients {
                 brokers: self.brokers.clone(),
                 topic: TOPIC.to_owned(),
                 partition: random.below(self.partitions as u64) as i32,
+                leader_epoch: 0,
                 is_idempotent: !random.one_in(3),
                 random: random.fork(),
                 history: self.history.clone(),
@@ -107,6 +108,7 @@ impl Clients {
                 brokers: self.brokers.clone(),
                 topic: TOPIC.to_owned(),
                 partition: random.below(self.partitions as u64) as i32,
+                leader_epoch: 0,
                 random: random.fork(),
                 history: self.history.clone(),
                 is_over: self.is_over.clone(),
@@ -136,14 +138,14 @@ impl Clients {
                 random: random.fork(),
                 ledger: self.ledger.clone(),
                 is_over: self.is_over.clone(),
-                life: Life::default(),
+                session: Session::default(),
             };
             self.spawn(producer.run());
         }
         let mut reader = CommittedReader::new(0, self.history.clone(), self.ledger.clone());
-        let (brokers, is_over) = (self.brokers.clone(), self.is_over.clone());
+        let (brokers, is_over, mut epoch) = (self.brokers.clone(), self.is_over.clone(), 0);
         self.spawn(until_done(async move || {
-            let mut client = Client::connect_to_leader(&brokers, (LEDGER, 0), "reader").await?;
+            let mut client = Client::connect_to_leader(&brokers, (LEDGER, 0), &mut epoch, "reader").await?;
             while !is_over.get() {
                 reader.read(&mut client, 1000).await?;
             }

@@ -28,6 +28,7 @@ pub(crate) struct Consumer {
     pub(crate) brokers: Rc<[SocketAddr]>,
     pub(crate) topic: String,
     pub(crate) partition: i32,
+    pub(crate) leader_epoch: i32,
     pub(crate) random: Random,
     pub(crate) history: Rc<History>,
     pub(crate) is_over: Rc<Cell<bool>>,
@@ -62,7 +63,8 @@ impl Consumer {
             Client::connect_to_coordinator(&self.brokers, Coordinated::Group, &self.group()).await?;
         let mut position = self.remembered(&mut group, committed).await?;
         let place = (&*self.topic, self.partition);
-        let mut client = Client::connect_to_leader(&self.brokers, place, "consumer").await?;
+        let mut client =
+            Client::connect_to_leader(&self.brokers, place, &mut self.leader_epoch, "consumer").await?;
         while !self.is_over.get() {
             let patience = self.random.below(1000) as i32;
             let read =

@@ -24,6 +24,7 @@ pub(crate) struct Producer {
     pub(crate) brokers: Rc<[SocketAddr]>,
     pub(crate) topic: String,
     pub(crate) partition: i32,
+    pub(crate) leader_epoch: i32,
     /// Without, it has one batch under way at a time, and a retry may write it twice.
     pub(crate) is_idempotent: bool,
     pub(crate) random: Random,
@@ -88,7 +89,8 @@ impl Producer {
         next: &mut u32,
     ) -> io::Result<()> {
         let place = (&*self.topic, self.partition);
-        let mut client = Client::connect_to_leader(&self.brokers, place, "producer").await?;
+        let mut client =
+            Client::connect_to_leader(&self.brokers, place, &mut self.leader_epoch, "producer").await?;
         for batch in waiting.iter() {
             client.send(PRODUCE, &self.request(batch)).await?;
         }

@@ -37,15 +37,16 @@ pub(crate) struct TransactionalProducer {
     pub(crate) random: Random,
     pub(crate) ledger: Rc<Ledger>,
     pub(crate) is_over: Rc<Cell<bool>>,
-    pub(crate) life: Life,
+    pub(crate) session: Session,
 }
 
-/// From an introduction to whatever makes it give up.
+/// What it knows.
 #[derive(Default)]
-pub(crate) struct Life {
+pub(crate) struct Session {
     id: i64,
     epoch: i16,
     sequences: BTreeMap<i32, i32>,
+    leader_epochs: BTreeMap<i32, i32>,
     connections: BTreeMap<Whom, Client>,
 }
 
@@ -105,10 +106,10 @@ impl TransactionalProducer {
     }
 
     fn go_on_as(&mut self, id: i64, epoch: i16) {
-        let life = &mut self.life;
-        assert!(id != life.id || epoch >= life.epoch, "epoch {epoch} follows {}", life.epoch);
-        (life.id, life.epoch) = (id, epoch);
-        life.sequences.clear();
+        let session = &mut self.session;
+        assert!(id != session.id || epoch >= session.epoch, "epoch {epoch} follows {}", session.epoch);
+        (session.id, session.epoch) = (id, epoch);
+        session.sequences.clear();
     }
 
     /// None: it gives up, wherever it is.
@@ -127,7 +128,7 @@ impl TransactionalProducer {
         if committed {
             self.ledger.learn_fate(value, Fate::Unknown);
         }
-        let (producer_id, producer_epoch) = (self.life.id, self.life.epoch);
+        let (producer_id, producer_epoch) = (self.session.id, self.session.epoch);
         let transactional_id = name_of(self.number);
         let request = EndTxnRequest { transactional_id, producer_id, producer_epoch, committed };
         let answer = self.ask(COORDINATOR, [3, 5], &request, |it: &EndTxnResponse| it.error_code).await?;
@@ -144,11 +145,11 @@ impl TransactionalProducer {
         if !self.raises_epoch {
             self.add_partition(partition).await?;
         }
-        let sequence = self.life.sequences.entry(partition).or_default();
+        let sequence = self.session.sequences.entry(partition).or_default();
         let mut batch = BatchBuilder::new(BatchHeader {
             transactional: true,
-            producer_id: self.life.id,
-            producer_epoch: self.life.epoch,
+            producer_id: self.session.id,
+            producer_epoch: self.session.epoch,
             base_sequence: *sequence,
             ..BatchHeader::default()
         });
@@ -166,8 +167,8 @@ impl TransactionalProducer {
         let topic = AddPartitionsToTxnTopic { name: LEDGER.to_owned(), partitions: vec![partition] };
         let request = AddPartitionsToTxnRequest {
             v3_and_below_transactional_id: name_of(self.number),
-            v3_and_below_producer_id: self.life.id,
-            v3_and_below_producer_epoch: self.life.epoch,
+            v3_and_below_producer_id: self.session.id,
+            v3_and_below_producer_epoch: self.session.epoch,
             v3_and_below_topics: vec![topic],
             ..AddPartitionsToTxnRequest::default()
         };
@@ -178,7 +179,7 @@ impl TransactionalProducer {
     }
 
     async fn commit_offset(&mut self, committed_offset: i64) -> Option<()> {
-        let (name, producer_id, producer_epoch) = (name_of(self.number), self.life.id, self.life.epoch);
+        let (name, producer_id, producer_epoch) = (name_of(self.number), self.session.id, self.session.epoch);
         if !self.raises_epoch {
             let (transactional_id, group_id) = (name.clone(), name.clone());
             let request = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id };
@@ -209,14 +210,14 @@ impl TransactionalProducer {
         for _ in 0..ATTEMPTS {
             let answer = self.ask_once(whom, versions[usize::from(self.raises_epoch)], request).await;
             let error = answer.as_ref().ok().map(|answer| ErrorCode(error_of(answer)));
-            tracing::debug!(producer = self.number, self.life.epoch, ?whom, ?error, "{}", Q::NAME);
+            tracing::debug!(producer = self.number, self.session.epoch, ?whom, ?error, "{}", Q::NAME);
             match error {
                 Some(ErrorCode::NONE) => return answer.ok(),
                 Some(error) if SHUT_OUT.contains(&error) => return None,
                 Some(error) => assert!(error.is_retriable(), "{} is refused: {error}", Q::NAME),
                 None => {}
             }
-            self.life.connections.remove(&whom);
+            self.session.connections.remove(&whom);
             host().sleep(Duration::from_millis(self.random.below(1000))).await;
             // Kafka: in the older protocol no broker can tell a late end, or a late offset, from one of the next transaction.
             if error.is_none() && !self.raises_epoch && matches!(whom, Whom::Coordinator(_)) {
@@ -233,11 +234,14 @@ impl TransactionalProducer {
         request: &Q,
     ) -> io::Result<A> {
         let name = name_of(self.number);
-        let client = match (self.life.connections.remove(&whom), whom) {
+        let client = match (self.session.connections.remove(&whom), whom) {
             (Some(client), _) => client,
             (None, Whom::Coordinator(of)) => Client::connect_to_coordinator(&self.brokers, of, &name).await?,
-            (None, Whom::Leader(of)) => Client::connect_to_leader(&self.brokers, (LEDGER, of), &name).await?,
+            (None, Whom::Leader(of)) => {
+                let epoch = self.session.leader_epochs.entry(of).or_default();
+                Client::connect_to_leader(&self.brokers, (LEDGER, of), epoch, &name).await?
+            }
         };
-        self.life.connections.entry(whom).or_insert(client).ask(version, request).await
+        self.session.connections.entry(whom).or_insert(client).ask(version, request).await
     }
 }
