@@ -194,7 +194,7 @@ transform() {
   local command pid= port
   port=$("$here/free_port.sh")
   restarts "$scratch/transform" "$port"
-  MILLSTREAM_ARGS="${MILLSTREAM_ARGS:-} ${quick[*]/#/--set }" limited "$cache/python/bin/python" "$here/transform.py" "$scratch/transform" "$port" "${ROUNDS:-20}" \
+  MILLSTREAM_ARGS="${MILLSTREAM_ARGS:-} ${quick[*]/#/--set }" SUITE_SECONDS=${SUITE_SECONDS:-600} limited "$cache/python/bin/python" "$here/transform.py" "$scratch/transform" "$port" "${ROUNDS:-50}" \
     "java=java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp '$("$here/kafka.sh" classes Transform)' Transform" \
     "franz-go=$cache/franz-go transform" "kafka-python=$cache/python/bin/python $here/python/transformer.py" -- "${command[@]}"
 }

@@ -102,7 +102,8 @@ def main():
         for made in admin.create_topics([NewTopic(name, PARTITIONS, 1) for name in (INPUT, *map(copy_of, clients))]).values():
             made.result(30)
         programs = [Program(client, shlex.split(words), address) for client, words in clients.items()]
-        writer = Writer(address, INPUT, pause=0.02)
+        # No more than the slowest client copies between two kills.
+        writer = Writer(address, INPUT, pause=0.15)
         writer.start()
         for _ in range(rounds):
             for program, since in [(it, it.committed) for it in programs]:
