@@ -1,6 +1,6 @@
 //! DescribeProducers (61), version 0.
 //!
-//! Who writes to a partition with a producer id, and since where a transaction is open (KIP-664).
+//! Who writes to a partition with a producer id, and since where a transaction is open (KIP-664). Followers answer, too.
 
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -90,7 +90,7 @@ fn refused(partition_index: i32, error: ErrorCode, message: Option<String>) -> P
 }
 
 fn describe(shard: &Rc<Shard>, id: PartitionId, (): ()) -> LocalFuture<'static, PartitionResponse> {
-    let partition = shard.partition(id).and_then(|it| it.check_led().map(|()| it));
+    let partition = shard.partition(id);
     Box::pin(async move {
         let opened = match partition {
             Ok(partition) => partition.opened().await.map_err(|error| error_code(&error)),

@@ -30,13 +30,17 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// A consumer asks, and not a broker.
 const CONSUMER: i32 = -1;
+/// A tool asks how far one copy is, whoever leads.
+const DEBUGGER: i32 = -2;
 
 const LEADER_EPOCHS_FROM: i16 = 4;
+const OFFSET_NOT_AVAILABLE_FROM: i16 = 5;
 
 /// What one partition's owner needs.
 struct Ask {
     partition: ListOffsetsPartition,
     reader: Reader,
+    needs_leader: bool,
 }
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListOffsetsRequest>) -> Reply {
@@ -49,6 +53,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListOf
         CONSUMER => Reader::Consumer { committed: asked.isolation_level == 1 },
         _ => Reader::Follower,
     };
+    let needs_leader = asked.replica_id != DEBUGGER;
     let rights = shard.rights(caller, header.key);
     let mut answer = ListOffsetsResponse::default();
     let (mut works, mut places) = (Vec::new(), Vec::new());
@@ -62,7 +67,9 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListOf
                 Some(partition) if !is_known(partition.timestamp, version) => {
                     Err(ErrorCode::UNSUPPORTED_VERSION)
                 }
-                Some(partition) => shard.partition_id(&name, index).map(|id| (id, Ask { partition, reader })),
+                Some(partition) => {
+                    shard.partition_id(&name, index).map(|id| (id, Ask { partition, reader, needs_leader }))
+                }
             };
             let error = found.map(|work| {
                 works.push(work);
@@ -77,7 +84,11 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListOf
     Reply::Later(Box::pin(async move {
         for ((topic, at), found) in places.into_iter().zip(looking.await) {
             let leader_epoch = if has_epochs { found.leader_epoch } else { -1 };
-            answer.topics[topic].partitions[at] = ListOffsetsPartitionResponse { leader_epoch, ..found };
+            let is_too_new =
+                found.error_code == ErrorCode::OFFSET_NOT_AVAILABLE.0 && version < OFFSET_NOT_AVAILABLE_FROM;
+            let error_code = if is_too_new { ErrorCode::LEADER_NOT_AVAILABLE.0 } else { found.error_code };
+            answer.topics[topic].partitions[at] =
+                ListOffsetsPartitionResponse { error_code, leader_epoch, ..found };
         }
         header.reply(&answer)
     }))
@@ -143,10 +154,14 @@ fn look_up(
 async fn find(partition: &Rc<Partition>, whole: &Ask) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
     let log = partition.opened().await.map_err(|error| error_code(&error))?;
     let asked = &whole.partition;
-    partition.check_led()?;
     partition.check_leader_epoch(asked.current_leader_epoch)?;
+    if whole.needs_leader {
+        partition.check_led()?;
+    }
     let end = partition.readable_end(&log, whole.reader);
-    if asked.timestamp == LATEST && whole.reader != Reader::Follower && !partition.knows_its_end(&log) {
+    // A new leader's high watermark may be behind what its predecessor has shown.
+    let may_be_more = whole.reader != Reader::Follower && !partition.knows_its_end(&log);
+    if asked.timestamp == LATEST && may_be_more {
         return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
     }
     let latest_epoch = log.latest_epoch().unwrap_or(partition.leader_epoch.get());
@@ -172,6 +187,7 @@ async fn find(partition: &Rc<Partition>, whole: &Ask) -> Result<ListOffsetsParti
                     earliest(&log, latest_epoch)
                 }
                 Some(found) if found.offset < end => (found.timestamp, found.offset, found.leader_epoch),
+                _ if may_be_more => return Err(ErrorCode::OFFSET_NOT_AVAILABLE),
                 _ => (-1, -1, -1),
             }
         }

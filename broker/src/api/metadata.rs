@@ -52,14 +52,14 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Metada
             let seen =
                 image.topics.iter().filter(|it| rights.show(Operation::Describe, Resource::topic(&it.name)));
             let topics = seen.map(|topic| known(&image, caller, topic)).collect();
-            return header.reply(&answer(shard, caller, &image, topics, operations));
+            return header.reply(&answer(shard, caller, &image, topics, operations, header.version));
         }
     };
     let creates = shard.config.auto_create_topics_enable && asked.allow_auto_topic_creation;
     let mut missing = Vec::new();
     let topics =
         one_of_each(topics).into_iter().map(|topic| one(&image, caller, rights, topic, &mut missing));
-    let mut answer = answer(shard, caller, &image, topics.collect(), operations);
+    let mut answer = answer(shard, caller, &image, topics.collect(), operations, header.version);
     drop(image);
     if creates {
         let create = creatable(rights, missing, &mut answer.topics);
@@ -84,7 +84,7 @@ fn whole(
     };
     shard.whole_metadata.answer(image.offset, wanted, || {
         let topics = image.topics.iter().map(|topic| known(image, caller, topic)).collect();
-        answer(shard, caller, image, topics, operations).to_bytes(header.version)
+        answer(shard, caller, image, topics, operations, header.version).to_bytes(header.version)
     })
 }
 
@@ -108,6 +108,7 @@ fn answer(
     image: &Image,
     topics: Vec<MetadataResponseTopic>,
     operations: Operations,
+    version: i16,
 ) -> MetadataResponse {
     let brokers = image.brokers.values().filter(|broker| !broker.is_fenced);
     let brokers = brokers.filter_map(|broker| {
@@ -126,6 +127,9 @@ fn answer(
         topics,
         ..MetadataResponse::default()
     };
+    if version == 0 {
+        leave_out_absent(&mut answer);
+    }
     if let Some(cores) = shard.core_nodes(caller) {
         tell_of_cores(&cores, image, shard.config.node_id, &mut answer);
     }
@@ -163,6 +167,18 @@ fn tell_of_cores(cores: &CoreNodes<'_>, image: &Image, here: i32, answer: &mut M
                 replicas.chain(&mut partition.offline_replicas).chain([&mut partition.leader_id]),
             );
         }
+    }
+}
+
+/// Kafka: clients of version 0 look up each replica among the brokers, and fail if it is not there.
+fn leave_out_absent(answer: &mut MetadataResponse) {
+    let is_listed = |id: &i32| answer.brokers.iter().any(|broker| broker.node_id == *id);
+    for partition in answer.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        if partition.error_code == 0 && !partition.replica_nodes.iter().all(is_listed) {
+            partition.error_code = ErrorCode::REPLICA_NOT_AVAILABLE.0;
+        }
+        partition.replica_nodes.retain(is_listed);
+        partition.isr_nodes.retain(is_listed);
     }
 }
 

@@ -79,9 +79,9 @@ async fn find(
     partition: &Rc<Partition>,
     asked: &OffsetForLeaderPartition,
 ) -> Result<EpochEndOffset, ErrorCode> {
-    partition.check_led()?;
     let log = partition.opened().await.map_err(|error| error_code(&error))?;
     partition.check_leader_epoch(asked.current_leader_epoch)?;
+    partition.check_led()?;
     let (leader_epoch, end_offset) = log.end_offset_for_epoch(asked.leader_epoch).unwrap_or((-1, -1));
     Ok(EpochEndOffset { error_code: 0, partition: asked.partition, leader_epoch, end_offset })
 }

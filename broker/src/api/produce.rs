@@ -4,6 +4,7 @@
 //! answer (KIP-951). 11, 12: transactions' newer rules (KIP-890). 13: topics by id (KIP-516).
 //! acks=1 waits for stable storage here, acks=-1 on all replicas in sync.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use cluster::access::{Operation, Resource};
 use cluster::machine::ProducerEpoch;
 use protocol::error_code::ErrorCode;
+use protocol::leader_hint::NodeEndpoint;
 use protocol::primitives::EncodeError;
 use protocol::produce::{ProduceAnswer, ProduceRequestView, ProduceResponseWriter, RecordErrorAnswer};
 use protocol::records::batch::BatchView;
@@ -93,13 +95,14 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         }
     }
     let (appending, shard) = (shard.scatter(works, append), shard.clone());
+    let listener = caller.listener.clone();
     Reply::Later(Box::pin(async move {
         let mut appended = appending.await.into_iter();
         let outcomes = parts.into_iter().map(|part| match part {
             Part::Refused(outcome) => outcome,
             Part::Appended => appended.next().expect("one for each piece of work"),
         });
-        conclude(&shard, &header, acks, &body, &outcomes.collect::<Vec<_>>())
+        conclude(&shard, &listener, &header, acks, &body, &outcomes.collect::<Vec<_>>())
     }))
 }
 
@@ -142,14 +145,21 @@ async fn in_time(patience: Duration, appending: LocalFuture<'static, Outcome>) -
 }
 
 /// Kafka: with acks=0 there is no answer, and an error closes the connection.
-fn conclude(shard: &Shard, header: &Header, acks: i16, body: &[u8], outcomes: &[Outcome]) -> Reply {
+fn conclude(
+    shard: &Shard,
+    listener: &str,
+    header: &Header,
+    acks: i16,
+    body: &[u8],
+    outcomes: &[Outcome],
+) -> Reply {
     if acks == 0 {
         let is_refused = |error| error != ErrorCode::NONE && error != ErrorCode::REQUEST_TIMED_OUT;
         let failed = outcomes.iter().any(|outcome| is_refused(outcome.error));
         return if failed { Reply::Close(Reason::ProduceFailed) } else { Reply::Nothing };
     }
     let mut writer = header.begin(64 * outcomes.len());
-    match write_answer(shard, header, body, outcomes, &mut writer) {
+    match write_answer(shard, listener, header, body, outcomes, &mut writer) {
         Ok(()) => Reply::Now(finish(writer)),
         Err(error) => header.unanswerable(&error),
     }
@@ -157,6 +167,7 @@ fn conclude(shard: &Shard, header: &Header, acks: i16, body: &[u8], outcomes: &[
 
 fn write_answer(
     shard: &Shard,
+    listener: &str,
     header: &Header,
     body: &[u8],
     outcomes: &[Outcome],
@@ -167,12 +178,14 @@ fn write_answer(
     let topics = asked.topics().filter(|topic| topic.partitions.clone().next().is_some());
     let mut answer = ProduceResponseWriter::begin(writer, header.version, topics.clone().count())?;
     let mut outcomes = outcomes.iter();
+    let mut leaders = BTreeSet::new();
     for topic in topics {
         answer.topic(topic.key, topic.partitions.clone().count())?;
         for (partition, outcome) in topic.partitions.zip(&mut outcomes) {
             let record_errors: Vec<_> = outcome.record_errors.iter().map(record_error).collect();
             let leads_elsewhere = outcome.error == ErrorCode::NOT_LEADER_OR_FOLLOWER;
             let leader = leads_elsewhere.then(|| shard.leader(topic.key, partition.index)).flatten();
+            leaders.extend(leader.map(|it| it.leader_id));
             answer.partition(&ProduceAnswer {
                 index: partition.index,
                 error_code: outcome.error,
@@ -185,7 +198,18 @@ fn write_answer(
             })?;
         }
     }
-    answer.finish(0, &[])
+    let image = shard.image.borrow();
+    let endpoints = leaders.into_iter().filter_map(|node_id| {
+        let broker = image.brokers.get(&node_id).filter(|broker| !broker.is_fenced)?;
+        let endpoint = broker.endpoint(listener)?;
+        Some(NodeEndpoint {
+            node_id,
+            host: &endpoint.host,
+            port: endpoint.port.into(),
+            rack: broker.rack.as_deref(),
+        })
+    });
+    answer.finish(0, &endpoints.collect::<Vec<_>>())
 }
 
 fn record_error((batch_index, message): &(i32, String)) -> RecordErrorAnswer<'_> {
