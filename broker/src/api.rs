@@ -86,7 +86,7 @@ pub(crate) struct Api {
     handle: fn(&Rc<Shard>, &Caller, Request<Bytes>) -> Reply,
 }
 
-/// Every API served; nothing else is advertised.
+/// Every API served here; nothing else is advertised, but for what only members of a cluster forward.
 pub(crate) const APIS: &[Api] = &[
     Api { key: ApiKey::Produce, handle: produce::handle },
     Api { key: ApiKey::Fetch, handle: fetch::handle },
@@ -353,10 +353,7 @@ pub(crate) fn dispatch(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Repl
     if !caller.identity.borrow_mut().login.admits(key, || host().now_ns()) {
         return login_failed(shard, Reply::Close(Reason::NotLoggedIn));
     }
-    if let Some(whole) = whole.filter(|_| {
-        is_for_controller(key, request.header.version, &request.body)
-            && !keeps_tokens_from(shard, caller, key)
-    }) {
+    if let Some(whole) = whole.filter(|_| is_for_controller(key) && !keeps_tokens_from(shard, caller, key)) {
         return forward(shard, caller, whole);
     }
     match APIS.iter().find(|api| api.key == key) {
@@ -515,6 +512,7 @@ fn decoded<M: Message>(
 mod tests {
     use super::*;
     use crate::shard::access::rights;
+    use crate::shard::member::forward::OF_MEMBERS_ONLY;
 
     #[test]
     fn every_api_says_what_it_asks_for() {
@@ -532,7 +530,7 @@ mod tests {
              | API | key | versions | Apache Kafka 4.4 |\n|--|--|--|--|\n",
         );
         for key in ApiKey::all().filter(|key| key.is_for_broker()) {
-            let served = APIS.iter().any(|api| api.key == key);
+            let served = APIS.iter().any(|api| api.key == key) || OF_MEMBERS_ONLY.contains(&key);
             let (min, max) = key.versions();
             let (low, high) = key.advertised_versions();
             let ours = if served { format!("{low}-{high}") } else { "not yet".to_owned() };
@@ -541,7 +539,8 @@ mod tests {
         }
         text.push_str(
             "\nProduce is advertised from 0 and answers from 3, as Apache Kafka does: some clients compress only where 0 is offered.\n\
-             GetTelemetrySubscriptions and PushTelemetry are advertised where `http_listen` is set, which shows what clients push.\n",
+             GetTelemetrySubscriptions and PushTelemetry are advertised where `http_listen` is set, which shows what clients push.\n\
+             AddRaftVoter and RemoveRaftVoter are advertised by members of a cluster, which forward them to its controllers.\n",
         );
         text
     }

@@ -14,7 +14,7 @@ use crate::shard::configs::Altered;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<AlterConfigsRequest>) -> Reply {
     let (header, asked) = (request.header, request.body);
-    let altering = shard.alter_configs(shard.rights(caller, header.key), asked.into());
+    let altering = shard.alter_configs(caller, shard.rights(caller, header.key), asked.into());
     Reply::Later(Box::pin(async move {
         let responses = altering.await.into_iter().map(said).collect();
         header.reply(&AlterConfigsResponse { responses, ..AlterConfigsResponse::default() })

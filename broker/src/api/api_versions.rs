@@ -16,6 +16,7 @@ use protocol::primitives::Reader;
 
 use super::{APIS, Caller, Reason, Reply, Request};
 use crate::shard::Shard;
+use crate::shard::member::forward::OF_MEMBERS_ONLY;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
     let header = &request.header;
@@ -71,11 +72,13 @@ fn answer(shard: &Rc<Shard>, version: i16) -> ApiVersionsResponse {
         min_version_level: level,
     });
     let supported = supported().filter(|feature| version >= 4 || feature.min > 0);
+    let forwarded = OF_MEMBERS_ONLY.into_iter().filter(|_| shard.config.membership.is_some());
     ApiVersionsResponse {
         api_keys: APIS
             .iter()
             .filter(|api| is_advertised(shard, api.key))
             .map(|api| range_of(api.key))
+            .chain(forwarded.map(range_of))
             .collect(),
         supported_features: supported
             .map(|feature| SupportedFeatureKey {

@@ -18,7 +18,7 @@ pub(crate) fn handle(
     request: Request<IncrementalAlterConfigsRequest>,
 ) -> Reply {
     let (header, asked) = (request.header, request.body);
-    let altering = shard.alter_configs(shard.rights(caller, header.key), asked.into());
+    let altering = shard.alter_configs(caller, shard.rights(caller, header.key), asked.into());
     Reply::Later(Box::pin(async move {
         let responses = altering.await.into_iter().map(said).collect();
         header.reply(&IncrementalAlterConfigsResponse {

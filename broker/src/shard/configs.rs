@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use cluster::access::Operation;
-use cluster::controller::{AlterConfigs, Command, Reply};
+use cluster::controller::{AlterConfigs, Command, Outcomes, Reply};
 use cluster::live_settings::key_setting;
 use cluster::metadata::{MetadataRecord, ResourceKind};
 use protocol::error_code::ErrorCode;
 use storage::disk::LocalFuture;
 
 use super::access::{Rights, refusal};
+use super::connections::Caller;
 use super::{PartitionId, Shard};
 use crate::loggers;
 
@@ -52,11 +53,12 @@ impl Shard {
     /// Has those settings changed that the caller may change. The outcomes come when every core has followed, the refusals last.
     pub(crate) fn alter_configs(
         self: &Rc<Self>,
+        caller: &Caller,
         rights: Rights<'_>,
         mut command: AlterConfigs,
     ) -> LocalFuture<'static, Vec<Altered>> {
         let denied = forbidden(rights, &mut command);
-        let altering = self.alter_allowed_configs(command);
+        let altering = self.alter_allowed_configs(caller, command);
         Box::pin(async move {
             let mut altered = altering.await;
             altered.extend(denied);
@@ -64,22 +66,25 @@ impl Shard {
         })
     }
 
-    fn alter_allowed_configs(self: &Rc<Self>, command: AlterConfigs) -> LocalFuture<'static, Vec<Altered>> {
+    fn alter_allowed_configs(
+        self: &Rc<Self>,
+        caller: &Caller,
+        command: AlterConfigs,
+    ) -> LocalFuture<'static, Vec<Altered>> {
         let asked: Vec<(i8, String)> =
             command.resources.iter().map(|resource| (resource.kind, resource.name.clone())).collect();
         let validate_only = command.validate_only;
         let is_logger = |kind| ResourceKind::from_code(kind) == Some(ResourceKind::BrokerLogger);
         let levels = command.resources.iter().map(|it| is_logger(it.kind).then(|| it.changes.clone()));
         let levels: Vec<_> = levels.collect();
-        // Members are only asked for what is their own: the rest went to the controller.
-        let own = self.config.membership.is_some().then(|| vec![Ok(()); command.resources.len()]);
-        let deciding = own.is_none().then(|| self.decide(Command::AlterConfigs(command)));
+        let deciding: LocalFuture<'static, _> = if self.config.membership.is_some() {
+            let asking = self.ask_controller_for_configs(caller, command);
+            Box::pin(async move { Ok(Reply::AlterConfigs(asking.await)) })
+        } else {
+            self.decide(Command::AlterConfigs(command))
+        };
         Box::pin(async move {
-            let decided = match deciding {
-                Some(deciding) => deciding.await,
-                None => Ok(Reply::AlterConfigs(own.unwrap_or_default())),
-            };
-            let outcomes = match decided {
+            let outcomes = match deciding.await {
                 Ok(Reply::AlterConfigs(outcomes)) => outcomes,
                 Ok(other) => unreachable!("settings were to be changed, the answer is {other:?}"),
                 Err(error) => {
@@ -100,6 +105,26 @@ impl Shard {
                 Err(refused) => Altered::of(asked, refused.code, refused.message),
             });
             altered.collect()
+        })
+    }
+
+    /// Kafka: its controllers take whatever is said of a broker and know no loggers, so a member judges these first.
+    fn ask_controller_for_configs(
+        self: &Rc<Self>,
+        caller: &Caller,
+        mut command: AlterConfigs,
+    ) -> LocalFuture<'static, Outcomes> {
+        let mut outcomes = command.screen(&self.image.borrow(), self.config.node_id, &self.config.statics);
+        let resources = std::mem::take(&mut command.resources).into_iter().enumerate();
+        let (places, resources): (Vec<usize>, _) = resources
+            .filter(|(at, it)| outcomes[*at].is_ok() && it.kind != ResourceKind::BrokerLogger.code())
+            .unzip();
+        let forwarding = self.forward_configs(AlterConfigs { resources, ..command }, caller);
+        Box::pin(async move {
+            for (at, outcome) in places.into_iter().zip(forwarding.await) {
+                outcomes[at] = outcome;
+            }
+            outcomes
         })
     }
 

@@ -7,13 +7,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::error_code::ErrorCode;
-use protocol::messages::{AlterConfigsRequest, ClearElrRecord, ConfigRecord, IncrementalAlterConfigsRequest};
+use protocol::messages::{
+    AlterConfigsRequest, ClearElrRecord, ConfigRecord, IncrementalAlterConfigsRequest,
+    alter_configs_request as whole, incremental_alter_configs_request as single,
+};
 
 use super::{Controller, RECORDS_MAX, Refused, TOO_MANY_RECORDS, invalid_topic_name};
 use crate::client_metrics::{self, INTERVALS_MS, Subscription};
 use crate::machine::Decision;
 use crate::metadata::features::ELIGIBLE_LEADER_REPLICAS;
-use crate::metadata::{Layers, MetadataRecord, Overrides, ResourceKind};
+use crate::metadata::{Image, Layers, MetadataRecord, Overrides, ResourceKind};
 use crate::setting::{Kind, Setting};
 use crate::{group_settings, live_settings, topic_settings};
 
@@ -64,10 +67,13 @@ const STRING_BYTES_MAX: usize = i16::MAX as usize;
 /// What one request may add to the log. Kafka's largest batch of records.
 const RECORD_BYTES_MAX: usize = 8 << 20;
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+/// Of brokers, beside their live settings, where there are others to copy from.
+const REPLICATION_RATES: [&str; 2] =
+    ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 
 impl Controller {
     pub fn alter_configs(&self, command: &AlterConfigs) -> Decision<MetadataRecord, Outcomes> {
-        let targets = self.targets(&command.resources);
+        let targets = targets(self.settings.node_id, &command.resources);
         let (mut records, mut bytes) = (Vec::new(), 0);
         let mut outcomes = Outcomes::with_capacity(targets.len());
         for (resource, target) in command.resources.iter().zip(&targets) {
@@ -87,61 +93,6 @@ impl Controller {
         Decision { records, reply: outcomes }
     }
 
-    /// What is to be changed, as far as that can be told without looking at what there is.
-    fn targets(&self, resources: &[Altered]) -> Vec<Result<Target, Refused>> {
-        let mut times = BTreeMap::<(i8, &str), usize>::new();
-        for resource in resources {
-            *times.entry((resource.kind, &resource.name)).or_default() += 1;
-        }
-        let target = |resource: &Altered| match times[&(resource.kind, resource.name.as_str())] {
-            1 => self.target(resource),
-            _ => Err(invalid_request("Each resource must appear at most once.")),
-        };
-        resources.iter().map(target).collect()
-    }
-
-    fn target(&self, resource: &Altered) -> Result<Target, Refused> {
-        let mut names = BTreeSet::new();
-        if !resource.changes.iter().all(|change| names.insert(change.name.as_str())) {
-            return Err(invalid_request("Error due to duplicate config keys"));
-        }
-        let is_null = |change: &&Change| change.operation != operation::DELETE && change.value.is_none();
-        let nulls: Vec<&str> =
-            resource.changes.iter().filter(is_null).map(|change| change.name.as_str()).collect();
-        if !nulls.is_empty() {
-            return Err(invalid_request(format!("Null value not supported for : {}", nulls.join(","))));
-        }
-        let name = resource.name.clone();
-        let kind = ResourceKind::from_code(resource.kind);
-        match kind {
-            Some(kind @ (ResourceKind::Topic | ResourceKind::Group | ResourceKind::ClientMetrics)) => {
-                Ok(Target { kind, name })
-            }
-            Some(kind @ ResourceKind::Broker) => Ok(Target { kind, name: self.broker_name(&name)? }),
-            // Kafka: not by AlterConfigs.
-            Some(kind @ ResourceKind::BrokerLogger) if !resource.replaces_all => {
-                Ok(Target { kind, name: self.broker_number(&name)? })
-            }
-            _ => Err(invalid_request(format!("Unknown resource type {}", resource.kind))),
-        }
-    }
-
-    /// The name a broker's settings are kept under, however its number was written; the empty one is all brokers'.
-    fn broker_name(&self, name: &str) -> Result<String, Refused> {
-        if name.is_empty() { Ok(String::new()) } else { self.broker_number(name) }
-    }
-
-    fn broker_number(&self, name: &str) -> Result<String, Refused> {
-        match name.parse::<i32>() {
-            Ok(id) if id == self.settings.node_id => Ok(id.to_string()),
-            Ok(_) => {
-                let id = self.settings.node_id;
-                Err(invalid_request(format!("Unexpected broker id, expected {id}, but received {name}")))
-            }
-            Err(_) => Err(invalid_request(format!("Node id must be an integer, but it is: {name}"))),
-        }
-    }
-
     /// The records that one resource's changes take.
     fn alter(&self, resource: &Altered, target: &Target) -> Result<Vec<MetadataRecord>, Refused> {
         // Levels of log lines are the process's own, and written down nowhere.
@@ -158,19 +109,7 @@ impl Controller {
         for change in resource.changes.iter().filter(|change| change.operation != operation::DELETE) {
             check_setting_name(target.kind, &change.name)?;
         }
-        let mut after = before.clone();
-        for change in &resource.changes {
-            match new_value(target.kind, change, before)? {
-                Some(value) => after.set(&change.name, &value),
-                None => after.remove(&change.name),
-            }
-        }
-        if resource.replaces_all {
-            let named: BTreeSet<&str> = resource.changes.iter().map(|change| change.name.as_str()).collect();
-            for (name, _) in before.iter().filter(|(name, _)| !named.contains(name)) {
-                after.remove(name);
-            }
-        }
+        let after = changed(target.kind, resource, before)?;
         match target.kind {
             ResourceKind::Topic => self.check_topic(&target.name, &after)?,
             ResourceKind::Group => self.check_group(&target.name, before, &after)?,
@@ -211,17 +150,8 @@ impl Controller {
         before: &Overrides,
         after: &Overrides,
     ) -> Result<(), Refused> {
-        for (name, text) in after.iter().filter(|(name, text)| before.get(name) != Some(text)) {
-            let setting = live_settings::find(name).expect("other settings are not set");
-            setting.parse(text).map_err(|invalid| invalid_request(invalid.0))?;
-            // Kafka: a topic may keep nothing, but that is no default.
-            if name == "log.retention.ms" && text.trim() == "0" {
-                return Err(invalid_request(format!(
-                    "{name} must be unlimited (-1) or, greater than or equal to 1"
-                )));
-            }
-        }
-        self.check_live(name, after)?;
+        let now = self.image.topic_layers("", self.settings.node_id, &self.settings.statics);
+        check_live(&now, name, before, after)?;
         if self.image.feature(ELIGIBLE_LEADER_REPLICAS) == 0 {
             return Ok(());
         }
@@ -239,16 +169,6 @@ impl Controller {
             )));
         }
         Ok(())
-    }
-
-    /// Kafka: what is judged is what would hold for this broker, whoever's settings change.
-    fn check_live(&self, name: &str, after: &Overrides) -> Result<(), Refused> {
-        let before = self.image.topic_layers("", self.settings.node_id, &self.settings.statics);
-        let after = match name {
-            "" => Layers { all_brokers: Some(after), ..before },
-            _ => Layers { broker: Some(after), ..before },
-        };
-        live_settings::check(&before, &after).map_err(|invalid| invalid_request(invalid.0))
     }
 
     /// What leads from one set to the other; nothing for what stays as it is.
@@ -276,6 +196,134 @@ impl Controller {
         }
         records
     }
+}
+
+impl AlterConfigs {
+    /// What a member of a cluster refuses before it asks the controller, which is another node.
+    pub fn screen(&self, image: &Image, node_id: i32, statics: &Overrides) -> Outcomes {
+        let none = Overrides::default();
+        let screened = |(resource, target): (&Altered, Result<Target, Refused>)| {
+            let Target { kind: kind @ ResourceKind::Broker, name } = target? else { return Ok(()) };
+            for change in resource.changes.iter().filter(|change| change.operation != operation::DELETE) {
+                if REPLICATION_RATES.contains(&change.name.as_str()) {
+                    check_rate(change)?;
+                } else if !name.is_empty() {
+                    // What is said of all brokers may be meant for those of another make.
+                    check_setting_name(kind, &change.name)?;
+                }
+            }
+            let mut known = resource.clone();
+            known.changes.retain(|change| setting(kind, &change.name).is_some());
+            known.changes.iter().try_for_each(|change| check_operation(kind, change))?;
+            let before = image.configs.of(kind, &name).unwrap_or(&none);
+            check_live(
+                &image.topic_layers("", node_id, statics),
+                &name,
+                before,
+                &changed(kind, &known, before)?,
+            )
+        };
+        self.resources.iter().zip(targets(node_id, &self.resources)).map(screened).collect()
+    }
+}
+
+fn check_rate(change: &Change) -> Result<(), Refused> {
+    let text = change.value.as_deref().unwrap_or_default();
+    match text.trim().parse::<i64>() {
+        Ok(0..) if change.operation == operation::SET => Ok(()),
+        _ => Err(invalid_request(format!("Invalid value {text} for configuration {}", change.name))),
+    }
+}
+
+/// What is to be changed, as far as that can be told without looking at what there is.
+fn targets(node_id: i32, resources: &[Altered]) -> Vec<Result<Target, Refused>> {
+    let mut times = BTreeMap::<(i8, &str), usize>::new();
+    for resource in resources {
+        *times.entry((resource.kind, &resource.name)).or_default() += 1;
+    }
+    let once = |resource: &Altered| match times[&(resource.kind, resource.name.as_str())] {
+        1 => target(node_id, resource),
+        _ => Err(invalid_request("Each resource must appear at most once.")),
+    };
+    resources.iter().map(once).collect()
+}
+
+fn target(node_id: i32, resource: &Altered) -> Result<Target, Refused> {
+    let mut names = BTreeSet::new();
+    if !resource.changes.iter().all(|change| names.insert(change.name.as_str())) {
+        return Err(invalid_request("Error due to duplicate config keys"));
+    }
+    let is_null = |change: &&Change| change.operation != operation::DELETE && change.value.is_none();
+    let nulls: Vec<&str> =
+        resource.changes.iter().filter(is_null).map(|change| change.name.as_str()).collect();
+    if !nulls.is_empty() {
+        return Err(invalid_request(format!("Null value not supported for : {}", nulls.join(","))));
+    }
+    let name = resource.name.clone();
+    let kind = ResourceKind::from_code(resource.kind);
+    match kind {
+        Some(kind @ (ResourceKind::Topic | ResourceKind::Group | ResourceKind::ClientMetrics)) => {
+            Ok(Target { kind, name })
+        }
+        Some(kind @ ResourceKind::Broker) => Ok(Target { kind, name: broker_name(node_id, &name)? }),
+        // Kafka: not by AlterConfigs.
+        Some(kind @ ResourceKind::BrokerLogger) if !resource.replaces_all => {
+            Ok(Target { kind, name: broker_number(node_id, &name)? })
+        }
+        _ => Err(invalid_request(format!("Unknown resource type {}", resource.kind))),
+    }
+}
+
+/// The name a broker's settings are kept under, however its number was written; the empty one is all brokers'.
+fn broker_name(node_id: i32, name: &str) -> Result<String, Refused> {
+    if name.is_empty() { Ok(String::new()) } else { broker_number(node_id, name) }
+}
+
+fn broker_number(node_id: i32, name: &str) -> Result<String, Refused> {
+    match name.parse::<i32>() {
+        Ok(id) if id == node_id => Ok(id.to_string()),
+        Ok(_) => {
+            Err(invalid_request(format!("Unexpected broker id, expected {node_id}, but received {name}")))
+        }
+        Err(_) => Err(invalid_request(format!("Node id must be an integer, but it is: {name}"))),
+    }
+}
+
+/// A resource's settings after its changes.
+fn changed(kind: ResourceKind, resource: &Altered, before: &Overrides) -> Result<Overrides, Refused> {
+    let mut after = before.clone();
+    for change in &resource.changes {
+        match new_value(kind, change, before)? {
+            Some(value) => after.set(&change.name, &value),
+            None => after.remove(&change.name),
+        }
+    }
+    if resource.replaces_all {
+        let named: BTreeSet<&str> = resource.changes.iter().map(|change| change.name.as_str()).collect();
+        for (name, _) in before.iter().filter(|(name, _)| !named.contains(name)) {
+            after.remove(name);
+        }
+    }
+    Ok(after)
+}
+
+/// Kafka: what is judged is what would hold for this broker, whoever's settings change.
+fn check_live(now: &Layers<'_>, name: &str, before: &Overrides, after: &Overrides) -> Result<(), Refused> {
+    for (name, text) in after.iter().filter(|(name, text)| before.get(name) != Some(text)) {
+        let setting = live_settings::find(name).expect("other settings are not set");
+        setting.parse(text).map_err(|invalid| invalid_request(invalid.0))?;
+        // Kafka: a topic may keep nothing, but that is no default.
+        if name == "log.retention.ms" && text.trim() == "0" {
+            return Err(invalid_request(format!(
+                "{name} must be unlimited (-1) or, greater than or equal to 1"
+            )));
+        }
+    }
+    let then = match name {
+        "" => Layers { all_brokers: Some(after), ..*now },
+        _ => Layers { broker: Some(after), ..*now },
+    };
+    live_settings::check(now, &then).map_err(|invalid| invalid_request(invalid.0))
 }
 
 fn check_operation(kind: ResourceKind, change: &Change) -> Result<(), Refused> {
@@ -463,6 +511,34 @@ impl From<AlterConfigsRequest> for AlterConfigs {
             replaces_all: true,
         });
         Self { resources: resources.collect(), validate_only: request.validate_only }
+    }
+}
+
+impl From<AlterConfigs> for IncrementalAlterConfigsRequest {
+    fn from(command: AlterConfigs) -> Self {
+        let config = |it: Change| single::AlterableConfig {
+            name: it.name,
+            config_operation: it.operation,
+            value: it.value,
+        };
+        let resources = command.resources.into_iter().map(|it| single::AlterConfigsResource {
+            resource_type: it.kind,
+            resource_name: it.name,
+            configs: it.changes.into_iter().map(config).collect(),
+        });
+        Self { resources: resources.collect(), validate_only: command.validate_only }
+    }
+}
+
+impl From<AlterConfigs> for AlterConfigsRequest {
+    fn from(command: AlterConfigs) -> Self {
+        let config = |it: Change| whole::AlterableConfig { name: it.name, value: it.value };
+        let resources = command.resources.into_iter().map(|it| whole::AlterConfigsResource {
+            resource_type: it.kind,
+            resource_name: it.name,
+            configs: it.changes.into_iter().map(config).collect(),
+        });
+        Self { resources: resources.collect(), validate_only: command.validate_only }
     }
 }
 

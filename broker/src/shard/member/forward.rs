@@ -1,15 +1,18 @@
 //! Envelope: a client's request that only the controller can answer goes there whole, and its answer comes back whole.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::rc::Rc;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use cluster::controller::{AlterConfigs, Outcomes, Refused};
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{
-    AlterConfigsRequest, DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse,
+    AlterConfigsRequest, AlterConfigsResponse, DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse,
     IncrementalAlterConfigsRequest, Message,
 };
+use protocol::primitives::{Reader, Writer};
 use reactor::host;
 use storage::disk::LocalFuture;
 
@@ -20,8 +23,11 @@ use crate::shard::connections::{Caller, Identity};
 /// As long as a client waits for an answer, by Kafka's defaults.
 const GIVEN_UP_AFTER_NS: u64 = 30_000_000_000;
 
+/// What only members of a cluster serve: a single node has no quorum to change.
+pub(crate) const OF_MEMBERS_ONLY: [ApiKey; 2] = [ApiKey::AddRaftVoter, ApiKey::RemoveRaftVoter];
+
 /// Whether a member of a cluster leaves a request to the controller.
-pub(crate) fn is_for_controller(key: ApiKey, version: i16, body: &[u8]) -> bool {
+pub(crate) fn is_for_controller(key: ApiKey) -> bool {
     match key {
         ApiKey::CreateTopics
         | ApiKey::DeleteTopics
@@ -40,21 +46,9 @@ pub(crate) fn is_for_controller(key: ApiKey, version: i16, body: &[u8]) -> bool 
         | ApiKey::UnregisterBroker
         | ApiKey::UnregisterController
         | ApiKey::DescribeQuorum => true,
-        // The loggers of this very process are its own.
-        ApiKey::AlterConfigs => {
-            let asked = AlterConfigsRequest::from_bytes(body, version);
-            asked.is_ok_and(|asked| asked.resources.iter().all(|it| it.resource_type != LOGGERS))
-        }
-        ApiKey::IncrementalAlterConfigs => {
-            let asked = IncrementalAlterConfigsRequest::from_bytes(body, version);
-            asked.is_ok_and(|asked| asked.resources.iter().all(|it| it.resource_type != LOGGERS))
-        }
-        _ => false,
+        other => OF_MEMBERS_ONLY.contains(&other),
     }
 }
-
-/// Kafka's number for a broker's loggers as a resource.
-const LOGGERS: i8 = 8;
 
 impl Shard {
     /// A request's whole frame, header and all, as it came from a client; its answer in the same form. None: no controller was heard in
@@ -70,6 +64,71 @@ impl Shard {
             Box::pin(async move { member?.forward(request, identity, from).await })
         })
     }
+
+    /// Has the controller change settings in the caller's name. No resource comes twice; each has its outcome, in their order.
+    pub(in crate::shard) fn forward_configs(
+        self: &Rc<Self>,
+        command: AlterConfigs,
+        caller: &Caller,
+    ) -> LocalFuture<'static, Outcomes> {
+        let asked: Vec<(i8, String)> =
+            command.resources.iter().map(|it| (it.kind, it.name.clone())).collect();
+        let request = match command.resources.first().map(|it| it.replaces_all) {
+            None => return Box::pin(std::future::ready(Vec::new())),
+            Some(true) => {
+                framed(ApiKey::AlterConfigs, ALTER_CONFIGS_VERSION, &AlterConfigsRequest::from(command))
+            }
+            Some(false) => framed(
+                ApiKey::IncrementalAlterConfigs,
+                INCREMENTAL_VERSION,
+                &IncrementalAlterConfigsRequest::from(command),
+            ),
+        };
+        let Some(request) = request else {
+            let refused = Refused { code: ErrorCode::INVALID_REQUEST, message: None };
+            return Box::pin(std::future::ready(vec![Err(refused); asked.len()]));
+        };
+        let answering = self.forward(request, caller);
+        Box::pin(async move {
+            let mut told = answering.await.and_then(|answer| outcomes_in(&answer)).unwrap_or_default();
+            let unheard = Refused { code: ErrorCode::REQUEST_TIMED_OUT, message: None };
+            asked
+                .iter()
+                .map(|resource| told.remove(resource).unwrap_or_else(|| Err(unheard.clone())))
+                .collect()
+        })
+    }
+}
+
+/// The flexible versions, whose answers have the same form.
+const ALTER_CONFIGS_VERSION: i16 = 2;
+const INCREMENTAL_VERSION: i16 = 1;
+
+/// A request of a flexible version as a client without a name would send it.
+fn framed(key: ApiKey, version: i16, request: &impl Message) -> Option<Bytes> {
+    let (correlation_id, client_id_len) = (0, 0);
+    let mut writer = Writer::with_capacity(256);
+    writer.i16(key as i16);
+    writer.i16(version);
+    writer.i32(correlation_id);
+    writer.i16(client_id_len);
+    writer.no_tags();
+    request.encode(&mut writer, version).ok()?;
+    Some(writer.into_bytes())
+}
+
+type ByResource = BTreeMap<(i8, String), Result<(), Refused>>;
+
+fn outcomes_in(answer: &[u8]) -> Option<ByResource> {
+    let mut reader = Reader::new(answer);
+    let _correlation_id = reader.i32().ok()?;
+    reader.skip_tags().ok()?;
+    let answer = AlterConfigsResponse::decode(&mut reader, ALTER_CONFIGS_VERSION).ok()?;
+    let told = answer.responses.into_iter().map(|it| {
+        let refused = Refused { code: ErrorCode(it.error_code), message: it.error_message };
+        ((it.resource_type, it.resource_name), if it.error_code == 0 { Ok(()) } else { Err(refused) })
+    });
+    Some(told.collect())
 }
 
 impl Member {
