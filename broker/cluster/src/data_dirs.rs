@@ -2,7 +2,8 @@
 //! what the metadata says; only then is anything written.
 //!
 //! A folder counts where it lies. The metadata says where a partition belongs that has no folder: in a directory that is
-//! there it is empty, in one that is not there it is offline, and never served as new.
+//! there it is empty, in one that is not there it is offline, and never served as new. Only where another broker has it in
+//! sync, and a directory was formatted in the place of the missing one, is it copied there.
 //!
 //! A copy that was to replace a log in another directory counts if the metadata says its directory: that is written when the
 //! copy is whole, and nothing is appended to the old folder afterwards.
@@ -317,11 +318,16 @@ impl<'a> Judge<'a> {
     fn assign(&mut self) {
         let mut counts: BTreeMap<Uuid, usize> = self.found.ids.iter().map(|id| (*id, 0)).collect();
         let (mut unplaced, mut missed) = (Vec::new(), BTreeSet::new());
+        let unused = self.dirs.iter().filter(|dir| !dir.was_used && dir.folders.is_empty());
+        let new_dirs: Vec<Uuid> = unused.filter_map(|dir| dir.id).collect();
         let is_only = self.found.ids.len() == 1 && self.found.missing.is_empty();
         for (topic_id, it, said) in self.replicas() {
             let place = self.places.get(&(topic_id, it.index)).map(|at| self.found.ids[*at]);
             let is_unsaid = said == directory::MIGRATING || said == directory::UNASSIGNED;
-            let belongs = match (place, &self.found.missing[..]) {
+            let is_lost = place.is_none() && !is_unsaid && !counts.contains_key(&said);
+            let can_be_copied = is_lost && it.isr.iter().any(|id| *id != self.node_id);
+            let anew = new_dirs.iter().copied().filter(|_| can_be_copied).min_by_key(|id| counts[id]);
+            let belongs = match (place.or(anew), &self.found.missing[..]) {
                 // One directory needs no telling.
                 _ if is_unsaid && is_only => continue,
                 (Some(place), _) => place,

@@ -101,6 +101,27 @@ fn a_partition_is_where_its_folder_lies_else_where_the_metadata_says() {
 }
 
 #[test]
+fn a_new_disk_gets_what_others_have_in_sync_and_nothing_else() {
+    let mut image = image(&[A], &[A]);
+    for (partition_id, isr) in [(1, vec![2]), (2, vec![NODE, 2]), (3, vec![NODE])] {
+        let record = MetadataRecord::Partition(PartitionRecord {
+            partition_id,
+            topic_id: topic(),
+            replicas: vec![NODE, 2],
+            leader: isr[0],
+            isr,
+            directories: vec![A, B],
+            ..PartitionRecord::default()
+        });
+        image.apply(&record, 2 + i64::from(partition_id)).unwrap();
+    }
+    for (was_used, expected) in [(false, [A, C, C, A]), (true, [A; 4])] {
+        let judged = judge(&[DataDir { was_used, ..dir(Some(C), &[]) }], &image, NODE).unwrap();
+        assert_eq!(told(&image, &judged), expected);
+    }
+}
+
+#[test]
 fn what_may_be_an_empty_mount_point_is_refused_by_name() {
     let refused = |registered: &[Uuid], said: &[Uuid], dirs: &[DataDir]| {
         judge(dirs, &image(registered, said), NODE).expect_err("it is refused")
