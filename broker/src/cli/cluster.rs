@@ -11,6 +11,7 @@ mod status;
 mod steps;
 mod survey;
 mod throttle;
+mod traffic;
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {

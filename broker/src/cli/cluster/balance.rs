@@ -1,10 +1,11 @@
 //! `millstream cluster balance`: spreads what the brokers hold and lead, with little to copy.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::moves::{self, Consent, Move};
 use super::survey::Survey;
-use super::{size, steps, told};
+use super::{size, steps, told, traffic};
 use crate::cli::client::cluster::Place;
 use crate::cli::client::{Brokers, Client};
 use crate::cli::failure::Failure;
@@ -12,7 +13,8 @@ use crate::cli::output::{Output, Table};
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "Every broker gets about its share of the bytes and leads about its share of the partitions. A broker within a \
+    after_help = "Watches how much is written to each partition. Every broker gets about its share of that and of the bytes on \
+disk, and leads about its share of the traffic and of the partitions. A broker within a \
 tenth of its share is left alone; replicas of a partition stay in as many racks as they are.
 
 Ctrl-C stops when what is under way has arrived; pressed once more it takes that back. The same command goes on from there.
@@ -28,6 +30,9 @@ pub(crate) struct Arguments {
     /// Leave nothing on this broker; may be repeated
     #[arg(long, value_name = "BROKER")]
     without: Vec<i32>,
+    /// How long to watch what is written; with 0 only sizes count
+    #[arg(long, value_name = "SECONDS", default_value_t = 10)]
+    measure: u16,
     #[command(flatten)]
     consent: Consent,
     /// No broker sends or fetches more for this, in bytes a second
@@ -40,12 +45,13 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = Client::connect(&arguments.brokers)?;
-    let survey = Survey::take_whole(&mut client)?;
-    if let Some(place) = survey.reassignments.keys().next() {
-        let next = "wait for it, or take it back with `millstream cluster move --cancel`";
-        return Err(Failure::failed(format!("{} is on its way", told(place))).next(next));
+    let (mut survey, mut brokers) = look(&mut client, &arguments.without)?;
+    if arguments.measure > 0 && brokers.len() > 1 {
+        eprintln!("millstream: watching for {} s what is written", arguments.measure);
+        let traffic = traffic::measure(&mut client, Duration::from_secs(arguments.measure.into()))?;
+        (survey, brokers) = look(&mut client, &arguments.without)?;
+        survey.traffic = traffic;
     }
-    let brokers = staying(&survey, &arguments.without)?;
     let places: Vec<Place> = survey.partitions.keys().cloned().collect();
     let planned = moves::spread(&survey, &places, &brokers, None)?;
     let misled = misled(&survey, &planned);
@@ -67,6 +73,17 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     steps::carry_out(&mut client, &survey, &planned, arguments.throttle)?;
     steps::elect(&mut client, &misled)
+}
+
+/// The cluster and the brokers that share its load, unless this is no time to balance it.
+fn look(client: &mut Client, without: &[i32]) -> Result<(Survey, Vec<i32>), Failure> {
+    let survey = Survey::take_whole(client)?;
+    if let Some(place) = survey.reassignments.keys().next() {
+        let next = "wait for it, or take it back with `millstream cluster move --cancel`";
+        return Err(Failure::failed(format!("{} is on its way", told(place))).next(next));
+    }
+    let brokers = staying(&survey, without)?;
+    Ok((survey, brokers))
 }
 
 /// Those that share the load. One that is down is neither emptied nor filled without being told.
@@ -94,11 +111,19 @@ fn misled(survey: &Survey, planned: &[Move]) -> Vec<Place> {
 }
 
 fn print(output: &mut Output<'_>, survey: &Survey, planned: &[Move]) -> Result<(), Failure> {
-    let mut table = Table::new(&["BROKER", "RACK", "LEADS", "THEN", "HOLDS", "THEN", "SIZE", "THEN", "GETS"]);
+    let mut table = Table::new(&[
+        "BROKER", "RACK", "LEADS", "THEN", "HOLDS", "THEN", "SIZE", "THEN", "WRITES", "THEN", "GETS",
+    ]);
+    let after: BTreeMap<Place, &Vec<i32>> = planned.iter().map(|it| (it.place(), &it.after)).collect();
+    let rate = |bytes| if survey.traffic.is_empty() { "-".to_owned() } else { format!("{}/s", size(bytes)) };
     for broker in &survey.brokers {
         let id = broker.node.id;
         let (mut leads, mut leads_then, mut holds, mut bytes) = (0, 0, 0, 0);
+        let (mut writes, mut writes_then) = (0, 0);
         for (place, partition) in &survey.partitions {
+            let traffic = |on: &[i32]| if on.contains(&id) { survey.traffic_of(place) } else { 0 };
+            writes += traffic(&partition.replicas);
+            writes_then += traffic(after.get(place).copied().unwrap_or(&partition.replicas));
             leads += usize::from(partition.leader == Some(id));
             leads_then += usize::from(partition.replicas.first() == Some(&id));
             holds += usize::from(partition.replicas.contains(&id));
@@ -123,6 +148,8 @@ fn print(output: &mut Output<'_>, survey: &Survey, planned: &[Move]) -> Result<(
             (holds + comes - goes).to_string(),
             size(bytes),
             size(bytes + gets - gives),
+            rate(writes),
+            rate(writes_then),
             size(gets),
         ]);
     }

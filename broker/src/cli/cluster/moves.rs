@@ -38,7 +38,7 @@ pub(super) struct Consent {
     yes: bool,
     /// Only show what would be done
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
 }
 
 impl Move {
@@ -70,7 +70,7 @@ pub(super) fn spread(
     let partition = |place: &Place| {
         let mut on = survey.partitions[place].replicas.clone();
         on.resize(replicas.unwrap_or(on.len()), NOBODY);
-        plan::Partition { replicas: on, bytes: survey.bytes(place) }
+        plan::Partition { replicas: on, bytes: survey.bytes(place), traffic: survey.traffic_of(place) }
     };
     let before: Vec<plan::Partition> = places.iter().map(partition).collect();
     let after = plan::plan(&hosts, &before).map_err(|too_few| {

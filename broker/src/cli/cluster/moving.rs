@@ -106,7 +106,7 @@ fn cancel(
         output.line("Nothing is under way.")?;
     }
     output.flush()?;
-    if !under_way.is_empty() && !arguments.consent.is_given("take these back")? {
+    if arguments.consent.dry_run || !under_way.is_empty() && !arguments.consent.is_given("take these back")? {
         return Ok(());
     }
     let topics: Vec<String> = places.iter().chain(&under_way).map(|(topic, _)| topic.clone()).collect();

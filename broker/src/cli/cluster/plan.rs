@@ -3,6 +3,9 @@
 //! Three steps, each on what the one before left: replicas on brokers that are not to have any get another place; brokers
 //! far above or below their share give and get; brokers that lead too many partitions leave some to another replica. A
 //! partition keeps its count of replicas, and never has them in fewer racks for the sake of the load.
+//!
+//! The last two steps are done twice: by what is written, and then by what is held, as far as that leaves the traffic
+//! shared. One sum of both would call it even if a broker had all that is busy and another all that is large.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,6 +22,8 @@ pub(super) struct Partition {
     pub(super) replicas: Vec<i32>,
     /// Of one replica.
     pub(super) bytes: u64,
+    /// Bytes that are written to it in a second.
+    pub(super) traffic: u64,
 }
 
 /// In the place of a replica that is still to be made.
@@ -34,6 +39,10 @@ pub(super) struct TooFewBrokers {
 const SLACK_PERCENT: u64 = 10;
 /// What a replica counts at least: one without records has its cost, too, and may grow.
 const REPLICA_BYTES_MIN: u64 = 64 << 10;
+/// Bytes a second. While less is written to all partitions together, traffic troubles nobody and is not worth any copying.
+const TRAFFIC_MIN: u64 = 1 << 20;
+/// A partition with less than one such part of a broker's share of the traffic is placed by its size alone.
+const IDLE_PARTS: u64 = 10_000;
 /// How often all replicas are gone through. Each move brings two brokers nearer to each other, so it comes to an end by
 /// itself, and much earlier.
 const ROUNDS_MAX: usize = 100;
@@ -44,14 +53,18 @@ const ELSEWHERE: usize = usize::MAX;
 pub(super) fn plan(brokers: &[Broker], partitions: &[Partition]) -> Result<Vec<Vec<i32>>, TooFewBrokers> {
     let mut layout = Layout::of(brokers, partitions);
     layout.leave_others()?;
-    for _ in 0..ROUNDS_MAX {
-        // Not `||`: what does not fit without passing a share is looked at when the rest has moved.
-        let has_moved = layout.share_bytes(Fit::WithinShare) | layout.share_bytes(Fit::Nearer);
-        if !has_moved {
-            break;
+    for by in [By::Traffic, By::Amount] {
+        for _ in 0..ROUNDS_MAX {
+            // Not `||`: what does not fit without passing a share is looked at when the rest has moved.
+            let has_moved =
+                layout.share_replicas(by, Fit::WithinShare) | layout.share_replicas(by, Fit::Nearer);
+            if !has_moved {
+                break;
+            }
         }
     }
-    layout.share_leaders();
+    layout.share_leaders(By::Traffic);
+    layout.share_leaders(By::Amount);
     let ids = |it: Replicas| it.on.into_iter().map(|at| brokers[at].id).collect();
     Ok(layout.partitions.into_iter().map(ids).collect())
 }
@@ -64,14 +77,29 @@ struct Layout<'a> {
 
 struct Replicas {
     on: Vec<usize>,
-    bytes: u64,
+    weight: Weight,
 }
 
 struct Load<'a> {
     rack: Option<&'a str>,
-    bytes: u64,
-    /// Bytes and partition of each replica.
-    held: BTreeSet<(u64, usize)>,
+    weight: Weight,
+    /// The partition of each replica.
+    held: BTreeSet<usize>,
+}
+
+/// Of a replica or a leadership, or of all that a broker has.
+#[derive(Clone, Copy, Default)]
+struct Weight {
+    /// Bytes of replicas; the count of leaderships.
+    amount: u64,
+    traffic: u64,
+}
+
+/// What is being shared.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum By {
+    Traffic,
+    Amount,
 }
 
 /// Which replicas may go from a fuller broker to an emptier one.
@@ -88,16 +116,24 @@ impl<'a> Layout<'a> {
         let places: BTreeMap<i32, usize> =
             brokers.iter().enumerate().map(|(at, broker)| (broker.id, at)).collect();
         let place = |id: &i32| places.get(id).copied().unwrap_or(ELSEWHERE);
+        let is_busy = partitions.iter().map(|it| it.traffic).sum::<u64>() >= TRAFFIC_MIN;
         let replicas = |it: &Partition| Replicas {
             on: it.replicas.iter().map(place).collect(),
-            bytes: it.bytes.max(REPLICA_BYTES_MIN),
+            weight: Weight {
+                amount: it.bytes.max(REPLICA_BYTES_MIN),
+                traffic: if is_busy { it.traffic } else { 0 },
+            },
         };
-        let load = |it: &'a Broker| Load { rack: it.rack.as_deref(), bytes: 0, held: BTreeSet::new() };
+        let load = |it: &'a Broker| Load {
+            rack: it.rack.as_deref(),
+            weight: Weight::default(),
+            held: BTreeSet::new(),
+        };
         let partitions: Vec<Replicas> = partitions.iter().map(replicas).collect();
         let mut loads: Vec<Load<'_>> = brokers.iter().map(load).collect();
         for (at, partition) in partitions.iter().enumerate() {
             for broker in partition.on.iter().filter(|broker| **broker != ELSEWHERE) {
-                loads[*broker].add(partition.bytes, at);
+                loads[*broker].add(partition.weight, at);
             }
         }
         Self { partitions, loads }
@@ -106,12 +142,12 @@ impl<'a> Layout<'a> {
     /// The largest find their places first, so that the small ones can fill the gaps.
     fn leave_others(&mut self) -> Result<(), TooFewBrokers> {
         let mut order: Vec<usize> = (0..self.partitions.len()).collect();
-        order.sort_by_key(|at| std::cmp::Reverse(self.partitions[*at].bytes));
+        order.sort_by_key(|at| std::cmp::Reverse(self.partitions[*at].weight.amount));
         for at in order {
             while self.partitions[at].on.contains(&ELSEWHERE) {
                 let free = (0..self.loads.len()).filter(|to| !self.partitions[at].on.contains(to));
-                let best =
-                    free.min_by_key(|to| (self.shares_rack(at, ELSEWHERE, *to), self.loads[*to].bytes));
+                let best = free
+                    .min_by_key(|to| (self.shares_rack(at, ELSEWHERE, *to), self.loads[*to].weight.amount));
                 self.shift(at, ELSEWHERE, best.ok_or(TooFewBrokers { partition: at })?);
             }
         }
@@ -119,18 +155,20 @@ impl<'a> Layout<'a> {
     }
 
     /// Goes through the replicas once, from the fullest broker on. Whether something moved.
-    fn share_bytes(&mut self, fit: Fit) -> bool {
-        let share = Share::of(self.loads.iter().map(|load| load.bytes));
+    fn share_replicas(&mut self, by: By, fit: Fit) -> bool {
+        let aim = Aim::of(by, &self.loads.iter().map(|load| load.weight).collect::<Vec<_>>());
         let mut order: Vec<usize> = (0..self.loads.len()).collect();
-        order.sort_by_key(|broker| std::cmp::Reverse(self.loads[*broker].bytes));
+        order.sort_by_key(|broker| std::cmp::Reverse(self.loads[*broker].weight.by(by)));
         let mut has_moved = false;
         for from in order {
-            let mut held: Vec<(u64, usize)> = self.loads[from].held.iter().copied().collect();
+            let weighed = self.loads[from].held.iter().map(|at| (self.partitions[*at].weight.by(by), *at));
+            let mut held: Vec<(u64, usize)> = weighed.filter(|(weight, _)| *weight > 0).collect();
+            held.sort_unstable();
             if fit == Fit::WithinShare {
                 held.reverse();
             }
-            for (bytes, at) in held {
-                if let Some(to) = self.taker(&share, fit, from, bytes, at) {
+            for (_, at) in held {
+                if let Some(to) = self.taker(&aim, fit, from, at) {
                     self.shift(at, from, to);
                     has_moved = true;
                 }
@@ -140,17 +178,12 @@ impl<'a> Layout<'a> {
     }
 
     /// The emptiest broker that may take a replica and should.
-    fn taker(&self, share: &Share, fit: Fit, from: usize, bytes: u64, at: usize) -> Option<usize> {
-        let high = self.loads[from].bytes;
+    fn taker(&self, aim: &Aim, fit: Fit, from: usize, at: usize) -> Option<usize> {
+        let (moved, giver) = (self.partitions[at].weight, self.loads[from].weight);
         let takes = |to: &usize| {
-            let low = self.loads[*to].bytes;
-            let bytes_max = match fit {
-                Fit::WithinShare => high.saturating_sub(share.fair).min(share.fair.saturating_sub(low)),
-                Fit::Nearer => high.saturating_sub(low) / 4 * 3,
-            };
-            bytes <= bytes_max && (high > share.most || low < share.least) && self.may_go(at, from, *to)
+            aim.is_served(fit, moved, giver, self.loads[*to].weight) && self.may_go(at, from, *to)
         };
-        (0..self.loads.len()).filter(takes).min_by_key(|to| self.loads[*to].bytes)
+        (0..self.loads.len()).filter(takes).min_by_key(|to| self.loads[*to].weight.by(aim.by))
     }
 
     fn may_go(&self, at: usize, from: usize, to: usize) -> bool {
@@ -168,28 +201,30 @@ impl<'a> Layout<'a> {
         let partition = &mut self.partitions[at];
         *partition.on.iter_mut().find(|on| **on == from).expect("it lies there") = to;
         if let Some(load) = self.loads.get_mut(from) {
-            load.bytes -= partition.bytes;
-            load.held.remove(&(partition.bytes, at));
+            load.weight.remove(partition.weight);
+            load.held.remove(&at);
         }
-        self.loads[to].add(partition.bytes, at);
+        self.loads[to].add(partition.weight, at);
     }
 
-    /// The first replica leads. Who leads too many leaves some to the broker among the others that leads the fewest.
-    fn share_leaders(&mut self) {
-        let mut leads = vec![0; self.loads.len()];
-        self.partitions.iter().filter_map(|it| it.on.first()).for_each(|leader| leads[*leader] += 1);
-        let share = Share::of(leads.iter().copied());
+    /// The first replica leads. Who leads too much leaves some to the broker among the others that leads the least.
+    fn share_leaders(&mut self, by: By) {
+        let leadership = |it: &Replicas| Weight { amount: 1, ..it.weight };
+        let mut leads = vec![Weight::default(); self.loads.len()];
+        for partition in self.partitions.iter().filter(|it| !it.on.is_empty()) {
+            leads[partition.on[0]].add(leadership(partition));
+        }
+        let aim = Aim::of(by, &leads);
         for _ in 0..ROUNDS_MAX {
             let mut has_changed = false;
             for partition in &mut self.partitions {
-                let fewest = (0..partition.on.len()).min_by_key(|place| leads[partition.on[*place]]);
-                let Some(fewest) = fewest else { continue };
-                let (high, low) = (partition.on[0], partition.on[fewest]);
-                let is_due = leads[high] > share.most || leads[low] < share.least;
-                if is_due && leads[low] + 1 < leads[high] {
-                    partition.on.swap(0, fewest);
-                    leads[high] -= 1;
-                    leads[low] += 1;
+                let least = (0..partition.on.len()).min_by_key(|place| leads[partition.on[*place]].by(by));
+                let Some(least) = least else { continue };
+                let (moved, high, low) = (leadership(partition), partition.on[0], partition.on[least]);
+                if aim.is_served(Fit::Nearer, moved, leads[high], leads[low]) {
+                    partition.on.swap(0, least);
+                    leads[high].remove(moved);
+                    leads[low].add(moved);
                     has_changed = true;
                 }
             }
@@ -201,9 +236,65 @@ impl<'a> Layout<'a> {
 }
 
 impl Load<'_> {
-    fn add(&mut self, bytes: u64, at: usize) {
-        self.bytes += bytes;
-        self.held.insert((bytes, at));
+    fn add(&mut self, weight: Weight, at: usize) {
+        self.weight.add(weight);
+        self.held.insert(at);
+    }
+}
+
+impl Weight {
+    fn by(self, by: By) -> u64 {
+        match by {
+            By::Traffic => self.traffic,
+            By::Amount => self.amount,
+        }
+    }
+
+    fn add(&mut self, other: Self) {
+        self.amount += other.amount;
+        self.traffic += other.traffic;
+    }
+
+    fn remove(&mut self, other: Self) {
+        self.amount -= other.amount;
+        self.traffic -= other.traffic;
+    }
+}
+
+/// What is to be shared, and the traffic, which has to stay so meanwhile.
+struct Aim {
+    by: By,
+    share: Share,
+    traffic: Share,
+}
+
+impl Aim {
+    fn of(by: By, brokers: &[Weight]) -> Self {
+        let share = |by| Share::of(brokers.iter().map(|weight| weight.by(by)));
+        Self { by, share: share(by), traffic: share(By::Traffic) }
+    }
+
+    /// Whether something should go from one broker to another.
+    fn is_served(&self, fit: Fit, moved: Weight, giver: Weight, taker: Weight) -> bool {
+        let (share, high, low) = (&self.share, giver.by(self.by), taker.by(self.by));
+        if high <= low || high <= share.most && low >= share.least {
+            return false;
+        }
+        let moved_max = match fit {
+            Fit::WithinShare => high.saturating_sub(share.fair).min(share.fair.saturating_sub(low)),
+            Fit::Nearer => (high - low) * 3 / 4,
+        };
+        let moved_min = if self.by == By::Traffic { share.fair / IDLE_PARTS + 1 } else { 1 };
+        (moved_min..=moved_max).contains(&moved.by(self.by))
+            && self.keeps_traffic(moved.traffic, giver.traffic, taker.traffic)
+    }
+
+    /// The two are no further apart afterwards, or both near their share. What is next to idle counts as idle.
+    fn keeps_traffic(&self, moved: u64, giver: u64, taker: u64) -> bool {
+        let Share { fair, most, least } = self.traffic;
+        moved <= fair / IDLE_PARTS
+            || taker + moved <= giver
+            || taker + moved <= most && giver - moved >= least
     }
 }
 
@@ -258,7 +349,7 @@ mod tests {
                 }
             }
             let bytes = REPLICA_BYTES_MIN << chance.below(12);
-            Partition { replicas: chosen, bytes: bytes + chance.below(bytes) }
+            Partition { replicas: chosen, bytes: bytes + chance.below(bytes), traffic: 0 }
         };
         (0..count).map(|_| partition()).collect()
     }
@@ -336,7 +427,8 @@ mod tests {
 
     #[test]
     fn a_new_broker_gets_its_share_and_no_more_is_copied() {
-        let even = |at: i32| Partition { replicas: vec![1 + at % 4, 1 + (at + 1) % 4], bytes: 10 << 20 };
+        let even =
+            |at: i32| Partition { replicas: vec![1 + at % 4, 1 + (at + 1) % 4], bytes: 10 << 20, traffic: 0 };
         let before: Vec<Partition> = (0..200).map(even).collect();
         assert_eq!(copied(&before, &plan(&brokers(4, 0), &before).unwrap()), 0);
         let planned = plan(&brokers(5, 0), &before).unwrap();
@@ -346,12 +438,61 @@ mod tests {
         assert!(spread(&brokers(5, 0), &moved(&before, &planned)).1 <= 8);
     }
 
+    /// Twelve partitions of one size, evenly on three brokers; only those that broker 1 leads are written to.
+    fn busy_on_one(replicas: i32, traffic: u64) -> Vec<Partition> {
+        let partition = |at: i32| Partition {
+            replicas: (at..at + replicas).map(|it| 1 + it % 3).collect(),
+            bytes: 1 << 30,
+            traffic: if at % 3 == 0 && at > 0 { traffic } else { 0 },
+        };
+        (0..12).map(partition).collect()
+    }
+
+    #[test]
+    fn busy_partitions_are_spread_and_disks_stay_even() {
+        for (replicas, copies) in [(1, 4), (3, 0)] {
+            let (all, before) = (brokers(3, 0), busy_on_one(replicas, 5 << 20));
+            let planned = plan(&all, &before).unwrap();
+            let after = moved(&before, &planned);
+            let leaders: BTreeSet<i32> =
+                after.iter().filter(|it| it.traffic > 0).map(|it| it.replicas[0]).collect();
+            assert_eq!((leaders.len(), spread(&all, &after)), (3, (0, 0)), "{planned:?}");
+            assert_eq!(copied(&before, &planned), copies << 30);
+            assert_eq!(plan(&all, &after).unwrap(), planned);
+        }
+    }
+
+    #[test]
+    fn nothing_is_copied_for_a_trickle() {
+        let before = busy_on_one(1, 1000);
+        assert_eq!(copied(&before, &plan(&brokers(3, 0), &before).unwrap()), 0);
+    }
+
+    #[test]
+    fn traffic_and_bytes_are_both_shared_though_one_says_nothing_of_the_other() {
+        for seed in 0..SEEDS {
+            let mut chance = Chance(seed);
+            let mut before = partitions(&mut chance, 6, 300, 2);
+            for partition in &mut before {
+                partition.traffic = 1000 << chance.below(10);
+            }
+            let after = moved(&before, &plan(&brokers(6, 0), &before).unwrap());
+            let measures: [fn(&Partition) -> u64; 2] = [|it| it.traffic, |it| it.bytes];
+            for measure in measures {
+                let of = |id| after.iter().filter(|it| it.replicas.contains(&id)).map(measure).sum();
+                let loads: Vec<u64> = (1..=6).map(of).collect();
+                let fair = loads.iter().sum::<u64>() / 6;
+                assert!(loads.iter().all(|load| load.abs_diff(fair) < fair / 5), "seed {seed}: {loads:?}");
+            }
+        }
+    }
+
     #[test]
     fn replicas_that_nobody_has_yet_are_spread_over_racks() {
-        let one = Partition { replicas: vec![1, NOBODY, NOBODY], bytes: 0 };
+        let one = Partition { replicas: vec![1, NOBODY, NOBODY], bytes: 0, traffic: 0 };
         let planned = plan(&brokers(6, 3), &[one]).unwrap();
         assert_eq!(racks(&brokers(6, 3), &planned[0]), 3, "{planned:?}");
-        let three = Partition { replicas: vec![1, 2, 3], bytes: 0 };
+        let three = Partition { replicas: vec![1, 2, 3], bytes: 0, traffic: 0 };
         assert_eq!(plan(&brokers(2, 0), &[three]), Err(TooFewBrokers { partition: 0 }));
     }
 

@@ -15,6 +15,8 @@ pub(super) struct Survey {
     pub(super) brokers: Vec<Broker>,
     pub(super) partitions: BTreeMap<Place, Partition>,
     pub(super) reassignments: BTreeMap<Place, Reassignment>,
+    /// Bytes that are written in a second; empty unless that was measured.
+    pub(super) traffic: BTreeMap<Place, u64>,
 }
 
 pub(super) struct Broker {
@@ -46,11 +48,15 @@ impl Survey {
             partitions.extend(topic.partitions.into_iter().map(|it| ((name.clone(), it.index), it)));
         }
         let brokers = nodes.into_iter().map(|node| Broker::ask(client, node)).collect();
-        Ok(Self { cluster_id, brokers, partitions, reassignments })
+        Ok(Self { cluster_id, brokers, partitions, reassignments, traffic: BTreeMap::new() })
     }
 
     pub(super) fn broker(&self, id: i32) -> Option<&Broker> {
         self.brokers.iter().find(|broker| broker.node.id == id)
+    }
+
+    pub(super) fn traffic_of(&self, place: &Place) -> u64 {
+        self.traffic.get(place).copied().unwrap_or(0)
     }
 
     /// Of one replica: the leader's, or the largest if that does not say.

@@ -1,0 +1,78 @@
+//! How much is written to each partition, by watching its log grow. What is read no broker tells by Kafka's protocol.
+#![allow(clippy::disallowed_methods, reason = "commands run without a reactor and may block")]
+
+use std::collections::BTreeMap;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::survey::Survey;
+use crate::cli::client::cluster::Place;
+use crate::cli::client::{Client, ClientError};
+
+/// Between two looks old records may be removed, which hides what came meanwhile. So there are several.
+const LOOKS: u32 = 5;
+
+/// In bytes a second.
+pub(super) fn measure(client: &mut Client, time: Duration) -> Result<BTreeMap<Place, u64>, ClientError> {
+    let mut growths: BTreeMap<Place, Growth> = BTreeMap::new();
+    let began = Instant::now();
+    for look in 0..=LOOKS {
+        thread::sleep((time * look / LOOKS).saturating_sub(began.elapsed()));
+        let survey = Survey::take(client, BTreeMap::new())?;
+        let at_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        for (place, partition) in &survey.partitions {
+            let size = partition.leader.and_then(|leader| {
+                Some(Size { leader, bytes: *survey.broker(leader)?.held.get(place)?, at_ms })
+            });
+            if let Some(size) = size {
+                growths.entry(place.clone()).or_default().see(size);
+            }
+        }
+    }
+    Ok(growths.into_iter().map(|(place, growth)| (place, growth.bytes_a_second())).collect())
+}
+
+#[derive(Clone, Copy)]
+struct Size {
+    leader: i32,
+    bytes: u64,
+    at_ms: u64,
+}
+
+#[derive(Default)]
+struct Growth {
+    last: Option<Size>,
+    bytes: u64,
+    time_ms: u64,
+}
+
+impl Growth {
+    fn see(&mut self, now: Size) {
+        // Replicas remove old records each at its own time, so their sizes cannot be compared.
+        let is_comparable = |last: &Size| last.leader == now.leader && last.bytes <= now.bytes;
+        if let Some(last) = self.last.replace(now).filter(is_comparable) {
+            self.bytes += now.bytes - last.bytes;
+            self.time_ms += now.at_ms - last.at_ms;
+        }
+    }
+
+    fn bytes_a_second(&self) -> u64 {
+        self.bytes.saturating_mul(1000).checked_div(self.time_ms).unwrap_or(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn removed_records_and_new_leaders_do_not_falsify_the_rate() {
+        let mut growth = Growth::default();
+        assert_eq!(growth.bytes_a_second(), 0);
+        let looks = [(1, 5000, 0), (1, 5200, 2000), (1, 300, 4000), (2, 9000, 6000), (2, 9200, 8000)];
+        for (leader, bytes, at_ms) in looks {
+            growth.see(Size { leader, bytes, at_ms });
+        }
+        assert_eq!(growth.bytes_a_second(), 100);
+    }
+}
