@@ -39,7 +39,8 @@ class Broker:
         self.node_id = None
         if isinstance(answer, str) and "SASL_" not in os.environ.get("SETTINGS", ""):
             raise SystemExit(f"{address}: Metadata v1: {answer}")
-        if not isinstance(answer, str):
+        # Nodes of clusters have the same ids on both sides.
+        if not isinstance(answer, str) and "brokers=" not in os.environ.get("SETTINGS", ""):
             self.node_id = answer["Brokers"][0]["NodeId"]
 
 

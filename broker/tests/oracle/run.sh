@@ -10,6 +10,9 @@ here=$(cd "$(dirname "$0")" && pwd)
 scratch=$(mktemp -d)
 pids=()
 stop() {
+  # A cluster is not asked to end in order: its brokers would wait for their controller.
+  cat "$scratch"/*/pid 2> /dev/null | xargs -r kill -9 2> /dev/null || true
+  rm -f "$scratch"/*/pid
   for pid in "${pids[@]}"; do kill "$pid" 2> /dev/null || true; done
   for pid in "${pids[@]}"; do for _ in $(seq 100); do kill -0 "$pid" 2> /dev/null || break; sleep 0.1; done; done
   pids=()
@@ -20,12 +23,19 @@ export PYTHONDONTWRITEBYTECODE=1
 # Groups settle at once, so that what a member is told does not depend on how fast it asks.
 at_once=(group.initial.rebalance.delay.ms=0 group.consumer.assignment.interval.ms=0)
 
-# compare_with SETTINGS [case pattern ...]    SETTINGS are words key=value; fill=FILE has that file fill Kafka first, and the broker take over a copy of its data
+# compare_with SETTINGS [case pattern ...]    SETTINGS are words key=value; fill=FILE has that file fill Kafka first, and the broker take over a copy of its data;
+#                                             brokers=N makes each side a cluster of so many
 compare_with() {
-  local settings=() status=0 oracle=${ORACLE:-} broker=${BOOTSTRAP:-} port pid word fill=
+  local settings=() status=0 oracle=${ORACLE:-} broker=${BOOTSTRAP:-} port pid word fill= brokers= starter=broker.sh
   for word in $1; do
-    case $word in fill=*) fill=${word#fill=} ;; *) settings+=("$word") ;; esac
+    case $word in fill=*) fill=${word#fill=} ;; brokers=*) brokers=${word#brokers=} ;; *) settings+=("$word") ;; esac
   done
+  if [ -n "$brokers" ]; then
+    [ -n "${MILLSTREAM_BIN:-}" ] || { starter=kafka.sh && export DIFFERENCES=/dev/null; }
+    oracle=$("$here/cluster.sh" "$scratch/oracle" "$brokers" kafka.sh "${at_once[@]}" "${settings[@]}") &&
+      broker=$("$here/cluster.sh" "$scratch/broker" "$brokers" $starter "${at_once[@]}" "${settings[@]}") || { echo "FAIL a cluster does not start"; stop; return 1; }
+    mapfile -t pids < <(cat "$scratch"/*/pid)
+  fi
   if [ -z "$oracle" ]; then
     port=$("$here/../interop/free_port.sh")
     pid=$("$here/../interop/kafka.sh" start "$scratch/oracle" "$port" "${at_once[@]}" "${settings[@]}")
@@ -53,7 +63,7 @@ compare_with() {
     pids+=("$pid") broker=127.0.0.1:$port
   fi
   SETTINGS=$1 python3 "$here/compare.py" "$oracle" "$broker" "${@:2}" | tee -a "$scratch/said" || status=$?
-  for pid in "${pids[@]}"; do kill -0 "$pid" 2> /dev/null || { echo "a broker died"; tail -5 "$scratch"/*/server.log; status=1; }; done
+  for pid in "${pids[@]}"; do kill -0 "$pid" 2> /dev/null || { echo "a broker died"; tail -n 5 "$scratch"/*/server.log; status=1; }; done
   stop
   return "$status"
 }

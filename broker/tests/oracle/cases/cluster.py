@@ -1,0 +1,336 @@
+"""Three brokers and a controller of Apache Kafka: what a leader, a follower and a broker without a replica answer.
+
+Unless a case says otherwise, broker 1 leads, 2 follows, and 3 has no replica."""
+from batches import batch, idempotent, records
+from members import DEBUGGER, METADATA_LOG, NODES, PATIENCE_S, PLAYED, Members
+from session import fetch_body, produce_body
+
+# Nobody loses a session, a place among those in sync or a leadership because time passes.
+SETTINGS = ("brokers=3 broker.session.timeout.ms=3600000 replica.lag.time.max.ms=3600000 auto.leader.rebalance.enable=false replica.fetch.wait.max.ms=100 replica.fetch.backoff.ms=50 "
+            "offsets.topic.num.partitions=3 transaction.state.log.num.partitions=3 replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector")
+
+THREE = batch(records((b"a", b"1"), (b"b", b"2"), (b"c", b"3")))
+LONG_MS = PATIENCE_S * 1000
+TOPIC, BROKER, LOGGERS = 2, 4, 8
+
+
+def _moved(topic, replicas):
+    return {"TimeoutMs": LONG_MS, "Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Replicas": replicas}]}]}
+
+
+def _election(topic, kind=0):
+    return {"ElectionType": kind, "TopicPartitions": [{"Topic": topic, "Partitions": [0]}], "TimeoutMs": LONG_MS}
+
+
+def _hand_over(c, topic, replicas):
+    c.quietly(1, "AlterPartitionReassignments", 0, _moved(topic, replicas))
+    c.quietly(1, "ElectLeaders", 2, _election(topic))
+    c.until_led(topic, replicas[0], replicas)
+
+
+def _two_epochs(c):
+    """Three records of epoch 0, in which broker 2 led, and three of epoch 1."""
+    topic = c.topic([2, 1])
+    c.fill(2, topic, THREE)
+    _hand_over(c, topic, [1, 2])
+    c.fill(1, topic, THREE)
+    c.until_readable(topic, (1, 2), 6)
+    return topic
+
+
+def _produce(b, version, topic, acks=-1, timeout_ms=LONG_MS):
+    by_id = {"by_id": True} if version >= 13 else {}
+    return "Produce", version, produce_body(b.topic_id(topic) if by_id else topic, THREE, acks=acks, TimeoutMs=timeout_ms, **by_id)
+
+
+def _fetch(b, version, topic, offset, replica=-1, broker_epoch=-1, **more):
+    who = {"ReplicaState": {"ReplicaId": replica, "ReplicaEpoch": broker_epoch}} if version >= 15 else {"ReplicaId": replica}
+    return "Fetch", version, fetch_body(b.topic_id(topic) if version >= 13 else topic, offset, by_id=version >= 13, **who, **more)
+
+
+def _offsets(version, topic, timestamp, replica=-1, epoch=-1, isolation=0):
+    partition = {"PartitionIndex": 0, "Timestamp": timestamp, "CurrentLeaderEpoch": epoch}
+    return "ListOffsets", version, {"ReplicaId": replica, "IsolationLevel": isolation, "Topics": [{"Name": topic, "Partitions": [partition]}]}
+
+
+def _epoch_end(topic, epoch, current=-1, replica=-1):
+    return "OffsetForLeaderEpoch", 4, {"ReplicaId": replica, "Topics": [{"Topic": topic, "Partitions": [{"Partition": 0, "CurrentLeaderEpoch": current, "LeaderEpoch": epoch}]}]}
+
+
+def _deletion(topic, offset, timeout_ms=LONG_MS):
+    return "DeleteRecords", 2, {"Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": offset}]}], "TimeoutMs": timeout_ms}
+
+
+def _any_controller(answer):
+    """Kafka names a living broker at random."""
+    living = [it.get("NodeId", it.get("BrokerId")) for it in answer["Brokers"] if not it.get("IsFenced")]
+    return {**answer, "ControllerId": answer.get("ControllerId") in living}
+
+
+def _describe(c, topic, note):
+    for version in (0, 1, 5, 7, 13):
+        c.ask_each("Metadata", version, {"Topics": [{"Name": topic}]}, note, pick=_any_controller)
+    c.ask_each("DescribeTopicPartitions", 0, {"Topics": [{"Name": topic}], "Cursor": None}, note)
+
+
+def handshake(b):
+    c = Members(b)
+    # Which APIs there are is compared on one node, but for those that change the controllers' quorum.
+    pick = lambda answer: {**answer, "ApiKeys": [it for it in answer["ApiKeys"] if it["ApiKey"] in (80, 81)]}
+    software = {"ClientSoftwareName": "oracle", "ClientSoftwareVersion": "1"}
+    for version in (3, 4):
+        c.ask_each("ApiVersions", version, software, pick=pick)
+    c.ask_each("ApiVersions", 5, {**software, "ClusterId": c.quietly(1, "DescribeCluster", 0, {})["ClusterId"], "NodeId": 2}, "2 is meant", pick=pick)
+    for version in range(3):
+        c.ask_each("DescribeCluster", version, {}, pick=_any_controller)
+    c.ask_each("DescribeCluster", 2, {"EndpointType": 2}, "controllers")
+    _describe(c, _two_epochs(c), "all in sync")
+
+
+def produce(b):
+    c = Members(b)
+    topic = _two_epochs(c)
+    for version in (3, 8, 9, 10, 12, 13):
+        for acks in (1, -1):
+            c.ask_each(*_produce(b, version, topic, acks), f"acks {acks}")
+    c.ask_each("Produce", 12, produce_body(topic, THREE, partition=1), "no such partition")
+    for node in (2, 3):
+        c.ask(node, *_produce(b, 12, topic, 0), "acks 0")
+
+
+def consumers(b):
+    c = Members(b)
+    topic = _two_epochs(c)
+    for version in (4, 10, 11, 12, 15, 16, 18):
+        for offset in (0, 6, 7):
+            c.ask_each(*_fetch(b, version, topic, offset), f"from {offset}")
+    for version in (11, 12, 16):
+        for epoch in (0, 1, 2):
+            c.ask_each(*_fetch(b, version, topic, 3, CurrentLeaderEpoch=epoch), f"in epoch {epoch}")
+        c.ask_each(*_fetch(b, version, topic, 0, IsolationLevel=1), "committed")
+        for rack in ("r1", "r2", "r3"):
+            c.ask_each(*_fetch(b, version, topic, 0, RackId=rack), f"from rack {rack}")
+    c.ask_each(*_fetch(b, 16, topic, 5, LastFetchedEpoch=0), "diverged")
+    c.ask_each(*_fetch(b, 12, topic, 0, DEBUGGER), "a debugger")
+
+
+def offsets(b):
+    c = Members(b)
+    topic = _two_epochs(c)
+    for replica in (-1, DEBUGGER, 2):
+        for timestamp in (-1, -2, -3, 0):
+            c.ask_each(*_offsets(9, topic, timestamp, replica), f"{timestamp} for {replica}")
+        for current in (0, 1, 2):
+            c.ask_each(*_offsets(9, topic, -1, replica, current), f"in epoch {current} for {replica}")
+            c.ask_each(*_epoch_end(topic, 0, current, replica), f"in epoch {current} for {replica}")
+        for epoch in (0, 1, 2):
+            c.ask_each(*_epoch_end(topic, epoch, replica=replica), f"of epoch {epoch} for {replica}")
+
+
+def producers(b):
+    c = Members(b)
+    topic, producer = c.topic([1, 2]), b.producer_id()
+    c.fill(1, topic, idempotent(producer, 0, 0, 3), idempotent(producer, 0, 3, 2))
+    c.ask_each("DescribeProducers", 0, {"Topics": [{"Name": topic, "PartitionIndexes": [0, 1]}]})
+    _hand_over(c, topic, [2, 1])
+    for note, sequence in (("again", 3), ("a gap", 9), ("the next", 5)):
+        c.ask(2, "Produce", 12, produce_body(topic, idempotent(producer, 0, sequence, 2), TimeoutMs=LONG_MS), f"{note}, at the new leader")
+
+
+def deleted_records(b):
+    c = Members(b)
+    topic = _two_epochs(c)
+    for offset in (2, 1, 7, -1):
+        c.ask_each(*_deletion(topic, offset), f"before {offset}")
+        c.ask_each(*_offsets(9, topic, -2, DEBUGGER), f"after deletion before {offset}")
+    c.ask_each(*_deletion(c.topic([1, 2], "compacted", cleanup_policy="compact"), 0), "compacted")
+
+
+def deletion_waits_for_followers(b):
+    c = Members(b)
+    with c.played() as played:
+        topic = c.topic([1, PLAYED])
+        c.fill(1, topic, THREE, acks=1)
+        c.quietly(1, *_fetch(b, 17, topic, 3, PLAYED, played.epoch, LogStartOffset=0))
+        c.ask(1, *_deletion(topic, 1, 200), "the follower has them still")
+        c.ask(1, *_fetch(b, 17, topic, 3, PLAYED, played.epoch, LogStartOffset=1), "it has deleted them")
+        c.ask(1, *_deletion(topic, 1), "once more")
+        c.ask(1, *_fetch(b, 17, topic, 0, PLAYED, played.epoch), "before the start")
+        played.fence()
+        c.until_led(topic, 1, [1])
+        c.ask(1, *_deletion(topic, 2), "the follower is fenced")
+
+
+def replicas(b):
+    c = Members(b)
+    with c.played() as played:
+        topic = c.topic([2, 1, PLAYED])
+        _hand_over(c, topic, [1, 2, PLAYED])
+        c.fill(1, topic, THREE, acks=1)
+        # The high watermark stays at 0, where the played one is.
+        for version in (11, 12, 15, 18):
+            for epoch in (-1, 0, 1, 2):
+                c.ask_each(*_fetch(b, version, topic, 0, PLAYED, played.epoch, CurrentLeaderEpoch=epoch), f"in epoch {epoch}")
+            for epoch in (-1, 1):
+                c.ask_each(*_fetch(b, version, topic, 0, 3, CurrentLeaderEpoch=epoch), f"no replica, in epoch {epoch}")
+            c.ask(1, *_fetch(b, version, topic, 4, PLAYED, played.epoch), "beyond the end")
+        for offset, last in ((2, 0), (4, 1), (2, 5)):
+            c.ask(1, *_fetch(b, 17, topic, offset, PLAYED, played.epoch, CurrentLeaderEpoch=1, LastFetchedEpoch=last), f"at {offset} after epoch {last}")
+        c.ask(1, *_fetch(b, 17, topic, 0, PLAYED, played.epoch - 1, CurrentLeaderEpoch=1), "of an earlier life")
+
+
+def _look(c, topic, note, node=1):
+    for offset in (0, 3):
+        c.ask(node, *_fetch(c.session, 17, topic, offset), f"from {offset}, {note}")
+    for replica in (-1, DEBUGGER, PLAYED):
+        for timestamp in (-1, -2, -3, 0, 1 << 50):
+            c.ask(node, *_offsets(9, topic, timestamp, replica), f"{timestamp} for {replica}, {note}")
+    c.ask(node, *_offsets(4, topic, -1, isolation=1), f"committed, {note}")
+    c.ask(node, *_epoch_end(topic, 0), note)
+
+
+def high_watermark(b):
+    c = Members(b)
+    with c.played() as played:
+        topic = c.topic([1, PLAYED])
+        c.ask(1, *_produce(b, 12, topic, -1, 200), "the follower does not come")
+        c.ask(1, *_produce(b, 12, topic, 1), "acks 1")
+        _look(c, topic, "nothing is copied")
+        c.ask(1, *_deletion(topic, 2), "above the high watermark")
+        for offset in (3, 6):
+            # Whether the answer that moves the high watermark tells of it is left open.
+            c.quietly(1, *_fetch(b, 17, topic, offset, PLAYED, played.epoch))
+            c.ask(1, *_fetch(b, 17, topic, offset, PLAYED, played.epoch), f"the follower is at {offset}")
+            _look(c, topic, f"{offset} are copied")
+
+
+def new_leader(b):
+    """It has records of which it does not know whether its predecessor acknowledged them."""
+    c = Members(b)
+    with c.played():
+        topic = c.topic([2, 1, PLAYED])
+        c.fill(2, topic, THREE, acks=1)
+        c.until(lambda: c.quietly(1, *_offsets(9, topic, -1, DEBUGGER))["Topics"][0]["Partitions"][0]["Offset"] == 3)
+        _look(c, topic, "while it follows")
+        _hand_over(c, topic, [1, 2, PLAYED])
+        _look(c, topic, "when it leads")
+
+
+def too_few_in_sync(b):
+    c = Members(b)
+    with c.played() as played:
+        topic = c.topic([1, PLAYED], min_insync_replicas=2)
+        played.fence()
+        c.until_led(topic, 1, [1])
+        _describe(c, topic, "a replica is fenced")
+        for fenced in (False, True):
+            c.ask_each("DescribeCluster", 2, {"IncludeFencedBrokers": fenced}, f"fenced ones: {fenced}", pick=_any_controller)
+        for acks in (-1, 1):
+            c.ask_each(*_produce(b, 12, topic, acks), f"acks {acks}")
+        _look(c, topic, "too few")
+        played.fence(False)
+        c.until(lambda: c.quietly(1, *_fetch(b, 17, topic, 3, PLAYED, played.epoch)) and len(c.partitions(1, topic)[0]["IsrNodes"]) == 2)
+        c.until_led(topic, 1, [1, PLAYED])
+        c.until_readable(topic, [1], 3)
+        _describe(c, topic, "it is back")
+    c.ask(1, *_produce(b, 12, c.topic([1, 2], "few", min_insync_replicas=3)), "fewer replicas than have to be in sync")
+
+
+def without_leader(b):
+    c = Members(b)
+    with c.played() as played:
+        topic = c.topic([PLAYED])
+        played.fence()
+        c.until_led(topic, -1, [])
+        _describe(c, topic, "its broker is fenced")
+        for question in (_produce(b, 12, topic), _fetch(b, 17, topic, 0), _offsets(9, topic, -1), _epoch_end(topic, 0), _deletion(topic, 0)):
+            c.ask(1, *question)
+        for kind in (0, 1):
+            c.ask(1, "ElectLeaders", 2, _election(topic, kind), f"type {kind}")
+    _describe(c, topic, "its broker is forgotten")
+
+
+def _strangers(c, topic, key, kind):
+    """Those that do not coordinate a key. The topic is made here, since a controller would choose its leaders at random."""
+    c.create(topic, [[1, 2], [2, 3], [3, 1]], [{"Name": "cleanup.policy", "Value": "compact"}])
+    c.until_applied()
+    c.ask_each("FindCoordinator", 6, {"KeyType": kind, "CoordinatorKeys": ["a", "b", "c"]})
+    found = c.ask_each("FindCoordinator", 3, {"Key": key, "KeyType": kind})
+    return [node for node in NODES if node != found[0]["NodeId"]]
+
+
+def groups(b):
+    c = Members(b)
+    topic, group = c.topic([1, 2]), "group"
+    member = {"GroupId": group, "MemberId": "m", "GenerationId": 1}
+    places = [{"Name": topic, "Partitions": [{"PartitionIndex": 0}]}]
+    for node in _strangers(c, "__consumer_offsets", group, 0):
+        for question in (
+            ("JoinGroup", 9, {"GroupId": group, "SessionTimeoutMs": 10000, "RebalanceTimeoutMs": 10000, "ProtocolType": "consumer", "Protocols": [{"Name": "range", "Metadata": b""}]}),
+            ("SyncGroup", 4, member), ("Heartbeat", 4, member), ("LeaveGroup", 5, {"GroupId": group, "Members": [{"MemberId": "m"}]}),
+            ("OffsetCommit", 9, {"GroupId": group, "Topics": places}), ("OffsetDelete", 0, {"GroupId": group, "Topics": places}),
+            *(("OffsetFetch", version, {"GroupId": group, "Topics": [{"Name": topic, "PartitionIndexes": [0]}]}) for version in (1, 7)),
+            ("OffsetFetch", 9, {"Groups": [{"GroupId": group, "Topics": None}]}), ("DescribeGroups", 6, {"Groups": [group]}), ("DeleteGroups", 2, {"GroupsNames": [group]}),
+            ("ConsumerGroupHeartbeat", 1, {"GroupId": group, "MemberId": "m", "MemberEpoch": 1}), ("ConsumerGroupDescribe", 1, {"GroupIds": [group]}),
+        ):
+            c.ask(node, *question, "not the coordinator")
+
+
+def transactions(b):
+    c = Members(b)
+    topic, name = c.topic([1, 2]), "transaction"
+    producer = {"TransactionalId": name, "ProducerId": 7, "ProducerEpoch": 0}
+    for node in _strangers(c, "__transaction_state", name, 1):
+        for question in (
+            ("InitProducerId", 5, {"TransactionalId": name, "TransactionTimeoutMs": 10000}), ("AddOffsetsToTxn", 4, {**producer, "GroupId": "group"}), ("EndTxn", 5, producer),
+            ("AddPartitionsToTxn", 5, {"Transactions": [{**producer, "Topics": [{"Name": topic, "Partitions": [0]}]}]}), ("DescribeTransactions", 0, {"TransactionalIds": [name]}),
+        ):
+            c.ask(node, *question, "not the coordinator")
+    c.ask_each("WriteTxnMarkers", 1, {"Markers": [{"ProducerId": 7, "Topics": [{"Name": topic, "PartitionIndexes": [0]}]}]})
+
+
+def forwarded(b):
+    c = Members(b)
+    topic = c.topic([1, 2])
+    for version in (2, 7):
+        for factor in (4, 3):
+            wanted = {"Name": b.name(f"made-{version}"), "NumPartitions": 1, "ReplicationFactor": factor}
+            c.ask_each("CreateTopics", version, {"Topics": [wanted], "timeoutMs": LONG_MS}, f"{factor} replicas")
+    c.ask_each("CreatePartitions", 3, {"Topics": [{"Name": b.name("made-7"), "Count": 2, "Assignments": None}], "TimeoutMs": LONG_MS})
+    c.ask_each("DeleteTopics", 5, {"TopicNames": [b.name("made-2"), b.name("made-7")], "TimeoutMs": LONG_MS})
+    with c.played():
+        for wanted in ([1, 9], [1, PLAYED], None, [2, 1]):
+            c.ask_each("AlterPartitionReassignments", 1, _moved(topic, wanted), f"to {wanted}")
+            c.ask_each("ListPartitionReassignments", 0, {"TimeoutMs": LONG_MS, "Topics": None}, f"to {wanted}")
+    c.ask_each("ElectLeaders", 2, _election(topic))
+    c.ask_each("UpdateFeatures", 2, {"timeoutMs": LONG_MS, "FeatureUpdates": [{"Feature": "group.version", "MaxVersionLevel": 9, "UpgradeType": 1}]})
+    c.ask_each("UnregisterBroker", 0, {"BrokerId": 9})
+    keepers = lambda answer: {kind: sorted(it["ReplicaId"] for it in answer["Topics"][0]["Partitions"][0][kind]) for kind in ("CurrentVoters", "Observers")}
+    c.ask_each("DescribeQuorum", 2, METADATA_LOG, pick=keepers)
+    voter = {"ClusterId": None, "VoterId": 101, "VoterDirectoryId": "dm90ZXItZGlyZWN0b3J5IQ"}
+    c.ask_each("AddRaftVoter", 0, {**voter, "TimeoutMs": LONG_MS, "Listeners": []}, "without a listener")
+    c.ask_each("RemoveRaftVoter", 0, voter, "no voter")
+
+
+def configs(b):
+    """A broker judges what is said of brokers and loggers before the controller hears of it."""
+    c = Members(b)
+    topic = c.topic([1, 2])
+
+    def resource(kind, name, key, value):
+        return {"ResourceType": kind, "ResourceName": name, "Configs": [{"Name": key, "Value": value}]}
+
+    of_topic, of_loggers = resource(TOPIC, topic, "segment.ms", "7000000"), resource(LOGGERS, "1", "root", "INFO")
+    for name, version in (("IncrementalAlterConfigs", 1), ("AlterConfigs", 2)):
+        for note, *resources in (
+            ("a topic", of_topic), ("no number, of a topic", resource(TOPIC, topic, "segment.ms", "soon")), ("null", resource(TOPIC, topic, "segment.ms", None)),
+            ("broker 1", resource(BROKER, "1", "message.max.bytes", "2000000")), ("no number, of broker 1", resource(BROKER, "1", "message.max.bytes", "many")),
+            ("no number, of all brokers", resource(BROKER, "", "message.max.bytes", "many")), ("not while it runs", resource(BROKER, "1", "log.dirs", "elsewhere")),
+            ("threads of broker 1", resource(BROKER, "1", "num.io.threads", "9")), ("loggers of 1", of_loggers), ("an unknown kind", resource(77, "x", "a", "b")),
+        ):
+            c.ask_each(name, version, {"Resources": resources, "ValidateOnly": True}, note)
+    c.ask(1, "IncrementalAlterConfigs", 1, {"Resources": [of_topic, of_topic]}, "a topic twice")
+    c.ask(1, "IncrementalAlterConfigs", 1, {"Resources": [of_loggers, of_topic]}, "loggers and a topic")
+    c.until_applied()
+    c.ask_each("DescribeConfigs", 4, {"Resources": [{"ResourceType": TOPIC, "ResourceName": topic, "ConfigurationKeys": ["segment.ms", "min.insync.replicas"]}]}, "a topic")
+    c.ask_each("DescribeConfigs", 4, {"Resources": [{"ResourceType": BROKER, "ResourceName": "1", "ConfigurationKeys": ["broker.rack"]}]}, "broker 1")
