@@ -243,6 +243,15 @@ async function main() {
     assert.strictEqual(entries['cleanup.policy'], 'compact')
     assert.ok('retention.ms' in entries)
   })
+  await check('the rest of its admin API', async () => {
+    const name = await topic('administered', 1)
+    await admin.alterConfigs({ resources: [{ type: 2, name, configEntries: [{ name: 'segment.ms', value: '7000000' }] }] })
+    const described = () => admin.describeConfigs({ resources: [{ type: 2, name, configNames: ['segment.ms'] }] })
+    await until(async () => (await described()).resources[0].configEntries[0].configValue === '7000000')
+    const { replicas } = (await admin.fetchTopicMetadata({ topics: [name] })).topics[0].partitions[0]
+    await admin.alterPartitionReassignments({ topics: [{ topic: name, partitionAssignment: [{ partition: 0, replicas }] }] })
+    assert.deepStrictEqual((await admin.listPartitionReassignments({})).topics, [])
+  })
   await check('a record too large', async () => {
     const name = await topic('small', 1, [{ name: 'max.message.bytes', value: '1000' }])
     await assert.rejects(produce(name, [{ value: Buffer.alloc(3000) }]), error => error.type === 'MESSAGE_TOO_LARGE' || error.cause?.type === 'MESSAGE_TOO_LARGE')

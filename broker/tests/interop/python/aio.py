@@ -11,7 +11,7 @@ from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import MessageSizeTooLargeError
 
 import security
-from scenario import Record, Scenario
+from scenario import Record, Scenario, soon
 
 
 class Aio:
@@ -60,6 +60,10 @@ class Aio:
     def configs(self, topic):
         answer = self.with_admin(lambda admin: admin.describe_configs([ConfigResource(ConfigResourceType.TOPIC, topic)]))
         return {entry[0]: entry[1] for entry in answer[0].resources[0][4]}
+
+    def administer(self, topic, _):
+        self.with_admin(lambda admin: admin.alter_configs([ConfigResource(ConfigResourceType.TOPIC, topic, {"segment.ms": "7000000"})]))
+        soon(lambda: self.configs(topic)["segment.ms"], "7000000", "an altered config")
 
     def produce(self, topic, records, codec="none", acks="all"):
         async def run():

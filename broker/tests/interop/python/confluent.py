@@ -3,11 +3,11 @@
 import sys
 
 from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, Consumer, ElectionType, KafkaError, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import (AdminClient, ConfigResource, NewPartitions, NewTopic, ScramCredentialInfo, ScramMechanism, UserScramCredentialDeletion,
+from confluent_kafka.admin import (AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic, ScramCredentialInfo, ScramMechanism, UserScramCredentialDeletion,
                                    UserScramCredentialUpsertion)
 
 import security
-from scenario import Record, Scenario, same
+from scenario import Record, Scenario, same, soon
 
 
 class Confluent:
@@ -35,6 +35,9 @@ class Confluent:
         return len(self.admin.describe_cluster().result(10).nodes)
 
     def administer(self, topic, user):
+        resource = ConfigResource("topic", topic, incremental_configs=[ConfigEntry("segment.ms", "7000000", incremental_operation=AlterConfigOpType.SET)])
+        self.admin.incremental_alter_configs([resource])[resource].result(30)
+        soon(lambda: self.configs(topic)["segment.ms"], "7000000", "an altered config")
         place = TopicPartition(topic, 0)
         elected = self.admin.elect_leaders(ElectionType.PREFERRED, [place]).result(30)[place]
         same(elected.code(), KafkaError.ELECTION_NOT_NEEDED, "election")

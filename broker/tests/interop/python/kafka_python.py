@@ -4,11 +4,11 @@ import sys
 import time
 
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
-from kafka.admin import ConfigResource, ConfigResourceType, NewPartitions, NewTopic
+from kafka.admin import ConfigResource, ConfigResourceType, NewPartitions, NewTopic, ScramMechanism, UserScramCredentialDeletion, UserScramCredentialUpsertion
 from kafka.errors import MessageSizeTooLargeError
 
 import security
-from scenario import Record, Scenario
+from scenario import Record, Scenario, same, soon
 
 
 class KafkaPython:
@@ -43,6 +43,25 @@ class KafkaPython:
         resource = ConfigResource(ConfigResourceType.TOPIC, topic, configs=None)
         found = self.admin.describe_configs([resource], config_filter="all")
         return {name: entry["value"] for name, entry in found["topic"][topic].items()}
+
+    def administer(self, topic, user):
+        admin, place = self.admin, TopicPartition(topic, 0)
+        admin.alter_configs([ConfigResource(ConfigResourceType.TOPIC, topic, {"segment.ms": "7000000"})])
+        soon(lambda: self.configs(topic)["segment.ms"], "7000000", "an altered config")
+        self.produce(topic, [Record(0, b"key", b"value", [], int(time.time() * 1000))])
+        same([it.last_sequence for it in admin.describe_producers([place])[place].active_producers], [0], "producers")
+        same([it["name"] for broker in admin.describe_log_dirs([topic]) for folder in broker["log_dirs"] for it in folder["topics"]], [topic], "what lies in data directories")
+        preferred, election_not_needed = 0, 84
+        same(admin.elect_leaders(preferred, {topic: [0]}, raise_errors=False).replica_election_results[0].partition_result[0].error_code, election_not_needed, "election")
+        node = admin.describe_metadata_quorum()["topics"][0]["partitions"][0]["leader_id"]
+        same(admin.alter_partition_reassignments({place: [node]}), {place: None}, "why it cannot stay where it is")
+        same(admin.list_partition_reassignments(), {}, "what is on its way")
+        same("metadata.version" in str(admin.describe_features()), True, "the metadata version is among the features")
+        iterations = lambda: [it["iterations"] for it in admin.describe_user_scram_credentials([user])[user]["credential_infos"]]
+        admin.alter_user_scram_credentials([UserScramCredentialUpsertion(user, ScramMechanism.SCRAM_SHA_256, "secret", 5000)])
+        soon(iterations, [5000], "password")
+        admin.alter_user_scram_credentials([UserScramCredentialDeletion(user, ScramMechanism.SCRAM_SHA_256)])
+        soon(iterations, [], "no password")
 
     def delete_records(self, topic, partition, offset):
         self.admin.delete_records({TopicPartition(topic, partition): offset})

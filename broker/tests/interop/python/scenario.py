@@ -48,6 +48,14 @@ def same(found, wanted, what="content"):
         raise AssertionError(f"{what}: {found!r:.300} for {wanted!r:.300}")
 
 
+def soon(find, wanted, what, seconds=60):
+    """Brokers hear of a change a little after it was acknowledged."""
+    deadline = time.monotonic() + seconds
+    while (found := find()) != wanted and time.monotonic() < deadline:
+        time.sleep(0.1)
+    same(found, wanted, what)
+
+
 class Scenario:
     def __init__(self, client, label):
         self.client, self.report = client, Report(label)
@@ -71,8 +79,7 @@ class Scenario:
         self.report.check("a record too large", self.too_large)
         self.report.check("nodes of the cluster", self.cluster)
         self.report.check("transactions", self.transactions)
-        if hasattr(self.client, "administer"):
-            self.report.check("elections and passwords", lambda: self.client.administer(self.topic("administered"), self.prefix + "bob"))
+        self.report.check("the rest of its admin API", lambda: self.client.administer(self.topic("administered"), self.prefix + "bob"))
         sys.exit(self.report.failed != 0)
 
     def topic(self, name, partitions=1, **configs):
