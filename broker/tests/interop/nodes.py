@@ -15,7 +15,7 @@ SESSION_S, LAG_S = 3, 6
 QUICK = [f"broker.session.timeout.ms={SESSION_S * 1000}", "broker.heartbeat.interval.ms=300", f"replica.lag.time.max.ms={LAG_S * 1000}", "controlled.shutdown.enable=true"]
 COMMON = ["min.insync.replicas=2", "default.replication.factor=3", "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=4", "transaction.state.log.replication.factor=3",
           "transaction.state.log.min.isr=2", "transaction.state.log.num.partitions=4", "group.initial.rebalance.delay.ms=0", "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
-          "controller.listener.names=CONTROLLER", "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector", *QUICK]
+          "controller.listener.names=CONTROLLER", "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector"]
 APART = ["unshare", "--net", "--mount", "--propagation", "private", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
 
@@ -90,9 +90,9 @@ class Network:
 
 
 class Cluster:
-    def __init__(self, folder, kafka, ours, makes, net):
+    def __init__(self, folder, kafka, ours, makes, net, settings=QUICK):
         self.folder, self.commands = pathlib.Path(folder), {"kafka": [kafka, "resume"], "ours": [ours, "resume"]}
-        self.tool, self.network = kafka, net
+        self.tool, self.network, self.settings = kafka, net, settings
         self.id = subprocess.run([kafka, "tool", "kafka.tools.StorageTool", "random-uuid"], check=True, capture_output=True, text=True).stdout.strip()
         self.makes, self.nodes = dict(enumerate(makes, 1)), {}
         self.places = {node: net.place(node) for node in [CONTROLLER, *self.makes]}
@@ -106,7 +106,7 @@ class Cluster:
         place, port = self.folder / f"node-{node}", self.places[node][1]
         place.mkdir(parents=True)
         lines = [f"node.id={node}", f"listeners={listener}://{self.network.listens}:{port}", f"advertised.listeners={listener}://{self.addresses[node]}",
-                 f"controller.quorum.bootstrap.servers={self.addresses[CONTROLLER]}", f"log.dirs={place}/data", *COMMON, *properties]
+                 f"controller.quorum.bootstrap.servers={self.addresses[CONTROLLER]}", f"log.dirs={place}/data", *COMMON, *self.settings, *properties]
         (place / "server.properties").write_text("\n".join(lines) + "\n")
         subprocess.run([self.tool, "tool", "kafka.tools.StorageTool", "format", "-t", self.id, "-c", place / "server.properties", *quorum], check=True, capture_output=True)
         self.nodes[node] = Broker(self.command(node), str(place), port)
