@@ -24,6 +24,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).parent / "python"))
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
+import cluster_tools
 from kill_nine import PARTITIONS, QUIET, Writer, judge, read
 from nodes import CONTROLLER, LAG_S, SESSION_S, Cluster, network
 from scenario import Report, same
@@ -153,16 +154,32 @@ def events(cluster, topic, reader, rounds, choices):
         reader.turn(choices.uniform(0.5, 5))
         cluster.start(*nodes)
 
+    def follower():
+        """One that leads nothing of the topic: a broker that was stopped has handed it all over."""
+        leaders = {leader for leader, _, _ in partitions(cluster.address, topic).values()}
+        node = choices.choice([it for it in everyone if it not in leaders] or everyone)
+        if node in leaders:
+            restarted([node])
+        return node
+
     def frozen(node):
         os.kill(cluster.nodes[node].pid, signal.SIGSTOP)
         reader.turn(SESSION_S + 2)
         os.kill(cluster.nodes[node].pid, signal.SIGCONT)
 
-    def restarted():
-        for node in cluster.makes:
+    def restarted(nodes):
+        for node in nodes:
             cluster.nodes[node].stop()
             cluster.start(node)
             until_whole(cluster)
+
+    def exchanged():
+        """Where both makes are, each broker in turn; one where the time has gone into tools."""
+        nodes = everyone if "kafka" in cluster.makes.values() else [choices.choice(everyone)]
+        for node in nodes * 2:
+            cluster.exchange(node)
+            until_whole(cluster)
+            reader.turn(0.5)
 
     def others(node):
         return [it for it in [CONTROLLER, *everyone] if it != node]
@@ -220,7 +237,8 @@ def events(cluster, topic, reader, rounds, choices):
             same(error, None, f"why a commit is refused while {node} is cut off")
 
     kinds = [("a leader is killed", lambda: killed([leader()])), ("a leader is frozen for longer than its session", lambda: frozen(leader())), ("two are killed", lambda: killed(choices.sample(everyone, 2))),
-             ("each is restarted in turn", restarted), ("all are killed", lambda: killed(everyone)), ("one is exchanged for the other make", lambda: cluster.exchange(choices.choice(everyone)))]
+             ("each is restarted in turn", lambda: restarted(everyone)), ("all are killed", lambda: killed(everyone)), ("a follower is killed", lambda: killed([follower()])),
+             ("brokers are exchanged for the other make, and back", exchanged)]
     cuts = [("a leader is cut off from all others", lambda: lost(leader(), out, into)), ("a leader hears and is not heard", lambda: lost(leader(), out)), ("a leader is heard and does not hear", lambda: lost(leader(), into)),
             ("the controller and a leader do not reach each other", lambda: lost(leader(), lambda node: [(node, CONTROLLER), (CONTROLLER, node)])), ("two do not reach each other", lambda: apart(*choices.sample(everyone, 2))),
             ("brokers are cut off for moments", moments), ("a group's coordinator is cut off from all others", coordinator_lost)]
@@ -333,11 +351,16 @@ def main():
         def begins():
             cluster.start(CONTROLLER)
             cluster.start(*cluster.makes)
+        report.check("starts", begins)
+        if "kafka" not in makes:
+            cluster_tools.check(cluster, report)
+
+        def replicates():
             admin = AdminClient({"bootstrap.servers": cluster.address}, logger=QUIET)
             for made in admin.create_topics([NewTopic(name, PARTITIONS, len(makes)) for name in (topic, INPUT, OUTPUT)]).values():
                 made.result(30)
             until_whole(cluster)
-        report.check("starts, and replicas come in sync", begins)
+        report.check("replicas come in sync", replicates)
         writer, source, reader = Writer(cluster.address, topic), Writer(cluster.address, INPUT, pause=0.05), Reader(cluster.address, [topic, OUTPUT])
         copiers = [Copier(cluster.address, f"copier-{at}", choices.random()) for at in range(COPIERS)]
         for thread in (writer, source, *copiers):

@@ -219,7 +219,7 @@ swap() {
 cluster() {
   local makes pids=() status=0 ours=${MILLSTREAM_BIN:+$here/broker.sh}
   for makes in kafka,ours,ours ours,ours,ours; do
-    "$cache/python/bin/python" "$here/cluster.py" "$scratch/cluster-${makes//,/-}" "${ROUNDS:-13}" "$here/kafka.sh" "${ours:-$here/kafka.sh}" "$makes" &
+    "$cache/python/bin/python" "$here/cluster.py" "$scratch/cluster-${makes//,/-}" "${ROUNDS:-14}" "$here/kafka.sh" "${ours:-$here/kafka.sh}" "$makes" &
     pids+=($!)
   done
   for pid in "${pids[@]}"; do wait "$pid" || status=1; done
