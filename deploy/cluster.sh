@@ -18,7 +18,7 @@ millstream=$MILLSTREAM_BIN
 unset MILLSTREAM_BIN
 replicas=$((brokers < 3 ? brokers : 3))
 
-kafka() { java -Xmx256m -XX:+UseSerialGC -cp "$jars/*" "$@"; }
+kafka=(java -Xmx256m -XX:+UseSerialGC -cp "$jars/*")
 
 # properties NODE ROLE LISTENER
 properties() {
@@ -40,36 +40,43 @@ PROPERTIES
 
 pids=()
 end() {
-  trap - EXIT INT TERM
+  trap '' INT TERM HUP
   # Brokers first: they hand over what they lead.
   [ ${#pids[@]} -lt 2 ] || kill "${pids[@]:1}" 2> /dev/null || true
   [ ${#pids[@]} -lt 2 ] || wait "${pids[@]:1}" 2> /dev/null || true
   [ ${#pids[@]} = 0 ] || kill "${pids[0]}" 2> /dev/null || true
   wait || true
 }
-trap end EXIT INT TERM
+trap end EXIT
+trap 'exit 0' INT TERM HUP
 
 properties 100 controller CONTROLLER://127.0.0.1:19093 > "$dir/100.properties"
 if [ ! -f "$dir/100/meta.properties" ]; then
-  kafka kafka.tools.StorageTool format --standalone -t "$(kafka kafka.tools.StorageTool random-uuid)" -c "$dir/100.properties" > "$dir/100.log" 2>&1 ||
+  "${kafka[@]}" kafka.tools.StorageTool format --standalone -t "$("${kafka[@]}" kafka.tools.StorageTool random-uuid)" -c "$dir/100.properties" > "$dir/100.log" 2>&1 ||
     { tail -5 "$dir/100.log" >&2; exit 1; }
 fi
 cluster=$(sed -n 's/^cluster.id=//p' "$dir/100/meta.properties")
-kafka kafka.Kafka "$dir/100.properties" >> "$dir/100.log" 2>&1 < /dev/null &
+# In sessions of their own, nodes do not hear Ctrl-C: with `end` it would be two signals, and the second stops a broker at once.
+setsid "${kafka[@]}" kafka.Kafka "$dir/100.properties" >> "$dir/100.log" 2>&1 < /dev/null &
 pids+=($!)
 for node in $(seq "$brokers"); do
   properties "$node" broker "PLAINTEXT://127.0.0.1:${node}9092" > "$dir/$node.properties"
-  "$millstream" start --config "$dir/$node.properties" --set "cluster_id=$cluster" > "$dir/$node.log" 2>&1 < /dev/null &
+  : > "$dir/$node.log"
+  setsid "$millstream" start --config "$dir/$node.properties" --set "cluster_id=$cluster" >> "$dir/$node.log" 2>&1 < /dev/null &
   pids+=($!)
 done
 for node in $(seq "$brokers"); do
   until grep -q '^  listening' "$dir/$node.log"; do
     kill -0 "${pids[$node]}" 2> /dev/null || { tail -5 "$dir/$node.log" >&2; exit 1; }
+    kill -0 "${pids[0]}" 2> /dev/null || { tail -5 "$dir/100.log" >&2; exit 1; }
     sleep 0.1
   done
 done
 echo "$brokers brokers are there, at 127.0.0.1:$(seq -s 9092,127.0.0.1: "$brokers")9092. Their logs and data are in $dir."
-echo "Try:  millstream topic create orders --partitions 6 --bootstrap 127.0.0.1:19092 && millstream cluster status --bootstrap 127.0.0.1:19092"
-wait -n "${pids[@]}" || true
-echo "a node has ended: see $dir/*.log" >&2
+echo "Try:  $millstream topic create orders --partitions 6 --bootstrap 127.0.0.1:19092"
+echo "      $millstream cluster status --bootstrap 127.0.0.1:19092"
+echo "Lose broker $brokers:  kill -9 ${pids[brokers]}"
+echo "Have it back:   $millstream start --config $dir/$brokers.properties"
+wait "${pids[0]}" || true
+echo "the controller has ended: see $dir/100.log" >&2
 exit 1
