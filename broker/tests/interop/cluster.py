@@ -123,10 +123,10 @@ def copies(address, name, choices, committed, aborted):
         while True:
             signal.alarm(STUCK_S)
             message = consumer.poll(0.1)
-            if message and message.error() and message.error().fatal():
-                # Nothing comes any more: another one has to begin, as a program of somebody's would.
+            if message is not None and message.error():
+                # Not only what calls itself fatal: librdkafka also reads no more when it was fenced, or gave up asking for the group's offsets. Another one has to begin.
                 raise KafkaException(message.error())
-            if message and not message.error():
+            if message:
                 batch.append(message)
             if batch and (message is None or len(batch) == 200):
                 while choices.random() < 0.3:
