@@ -7,7 +7,8 @@ use std::rc::Rc;
 use std::sync::mpsc;
 use std::task::{Context, Poll, Waker};
 
-use reactor::host;
+use reactor::{Job, host};
+use storage::disk::LocalFuture;
 
 struct Slot<T> {
     value: Option<T>,
@@ -27,8 +28,21 @@ pub(crate) fn promise<T>() -> (Promise<T>, Promised<T>) {
 
 /// Has a helper thread do what takes long, and gives what comes of it.
 pub(crate) async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    outcome(work, |job| host().offload(job)).await
+}
+
+/// As [`aside`], of a step of a handshake: it is short, never blocks, and somebody waits for it.
+pub(crate) async fn aside_promptly<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    outcome(work, |job| host().offload_promptly(job)).await
+}
+
+async fn outcome<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+    offload: impl FnOnce(Job) -> LocalFuture<'static, ()>,
+) -> T {
     let (said, heard) = mpsc::channel();
-    host().offload(Box::new(move || said.send(work()).expect("its other end waits"))).await;
+    // Who has lost patience does not listen any more.
+    offload(Box::new(move || _ = said.send(work()))).await;
     heard.try_recv().expect("the work has ended")
 }
 
@@ -57,5 +71,48 @@ impl<T> Future for Promised<T> {
                 Poll::Pending
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use reactor::Plan;
+
+    use super::*;
+    use crate::patience::within;
+
+    #[test]
+    fn work_that_nobody_waits_for_any_more_ends_quietly() {
+        let mut waiting = None;
+        let mut asking = Box::pin(outcome(
+            || 7,
+            |job| {
+                waiting = Some(job);
+                Box::pin(std::future::pending())
+            },
+        ));
+        assert!(asking.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        drop(asking);
+        waiting.unwrap()();
+    }
+
+    #[test]
+    fn handshakes_do_not_wait_behind_long_work() {
+        let main = || -> LocalFuture<'static, ()> {
+            Box::pin(async {
+                let occupy = |_| {
+                    let (held, released) = mpsc::channel::<()>();
+                    (held, host().offload(Box::new(move || _ = released.recv())))
+                };
+                let occupied: Vec<_> = (0..8).map(occupy).collect();
+                assert_eq!(within(Duration::from_secs(60), aside_promptly(|| 7)).await, Some(7));
+                drop(occupied);
+            })
+        };
+        let plan = Plan { pin: reactor::Pin::Off, ..Plan::new(1, Vec::new()) };
+        reactor::start(plan, Arc::new(main)).unwrap().join().unwrap();
     }
 }

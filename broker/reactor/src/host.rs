@@ -57,6 +57,11 @@ pub trait Host {
     fn send(&self, core: usize, job: Job) -> bool;
     /// Runs blocking or long CPU work on a helper thread and waits for it.
     fn offload(&self, work: Job) -> LocalFuture<'static, ()>;
+    /// As [`Host::offload`] for a short computation that a client waits for: it is neither behind long work, nor starved by
+    /// busy cores. It must not block.
+    fn offload_promptly(&self, work: Job) -> LocalFuture<'static, ()> {
+        self.offload(work)
+    }
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>>;
     /// Connects to a peer; waits as long as the kernel does, so race it with a sleep.
     fn connect(&self, address: SocketAddr) -> LocalFuture<'static, io::Result<Rc<dyn Conn>>>;

@@ -192,7 +192,7 @@ fn start_on(plan: &Plan, found: Found, main: Main) -> io::Result<Machine> {
         }),
     }?;
     // Order: before the cores, which count on them.
-    for pool in [&shared.files, &shared.workers] {
+    for pool in [&shared.files, &shared.workers, &shared.handshakes] {
         pool.begin().map_err(no_thread)?;
     }
     let threads = launch(&shared, bodies)?;

@@ -151,6 +151,10 @@ impl Host for Portable {
         self.seat.offload(work)
     }
 
+    fn offload_promptly(&self, work: Job) -> LocalFuture<'static, ()> {
+        self.seat.offload_promptly(work)
+    }
+
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {
         Ok(Rc::new(Accepting::new(socket::bind(address, backlog)?)?))
     }

@@ -21,6 +21,8 @@ use crate::mailbox::Mailbox;
 use crate::pool::Pool;
 use crate::sys;
 
+const CORES_A_HANDSHAKE_THREAD: usize = 4;
+
 /// Shared by all cores of a machine and by its handles.
 pub(crate) struct Shared {
     pub(crate) clock: Clock,
@@ -29,6 +31,8 @@ pub(crate) struct Shared {
     pub(crate) files: Pool,
     /// Long computing.
     pub(crate) workers: Pool,
+    /// Short computing, at the priority of cores. So they are few.
+    pub(crate) handshakes: Pool,
     pub(crate) dirs: Vec<DataDir>,
     /// Each open file of a data directory holds one, which is how they are counted.
     pub(crate) files_open: Arc<()>,
@@ -46,6 +50,7 @@ impl Shared {
             clock: Clock::new(),
             mailboxes,
             files: Pool::new("files", FILE_THREADS_MAX, helpers.clone()),
+            handshakes: Pool::new("handshake", cores.div_ceil(CORES_A_HANDSHAKE_THREAD), helpers.clone()),
             workers: Pool::new("worker", cores.max(2), helpers).in_nobodys_way(),
             dirs,
             files_open: Arc::default(),
@@ -120,6 +125,10 @@ impl Seat {
 
     pub(crate) fn offload(&self, work: Job) -> LocalFuture<'static, ()> {
         Box::pin(self.shared.workers.run(self.mailbox(), work))
+    }
+
+    pub(crate) fn offload_promptly(&self, work: Job) -> LocalFuture<'static, ()> {
+        Box::pin(self.shared.handshakes.run(self.mailbox(), work))
     }
 
     /// How many connections leave enough descriptors to files.

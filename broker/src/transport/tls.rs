@@ -16,7 +16,7 @@ use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerCon
 use storage::disk::{Class, LocalFuture};
 
 use crate::patience::within;
-use crate::promise::aside;
+use crate::promise::aside_promptly;
 
 /// What is encrypted before it is sent.
 const PIECE_BYTES: usize = 256 << 10;
@@ -80,7 +80,7 @@ impl Tls {
                 ));
             }
             let outcome;
-            (session, early, outcome) = aside(move || {
+            (session, early, outcome) = aside_promptly(move || {
                 let outcome = listen(&mut session, &mut heard);
                 (session, heard, outcome)
             })
