@@ -7,7 +7,6 @@ use std::fmt;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -16,7 +15,6 @@ use protocol::frame::{self, LENGTH_BYTES, RequestHead};
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, Message};
 use protocol::primitives::Reader;
 use reactor::{Conn, host};
-use rustls::ClientConfig;
 
 use crate::config::membership::Address;
 use crate::config::sasl::ClientLogin;
@@ -25,6 +23,9 @@ use crate::promise::aside;
 use crate::transport::tls::Tls;
 
 mod login;
+mod own_key;
+
+pub(crate) use own_key::OwnKey;
 
 /// Why a node gave no answer. The connection is closed; the next request opens another.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -44,7 +45,7 @@ pub(crate) enum PeerError {
 /// How this node shows other ones who it is, and whom it believes. By default there is nothing to show.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Credentials {
-    pub(crate) tls: Option<Arc<ClientConfig>>,
+    pub(crate) tls: Option<OwnKey>,
     pub(crate) login: Option<ClientLogin>,
 }
 
@@ -164,7 +165,7 @@ impl Peer {
 
     async fn encrypted(&self, conn: Rc<dyn Conn>) -> io::Result<Rc<dyn Conn>> {
         match &self.credentials.tls {
-            Some(config) => Ok(Tls::connect(conn, config.clone(), &self.address.host).await?),
+            Some(key) => Ok(Tls::connect(conn, key.renewed(None).await, &self.address.host).await?),
             None => Ok(conn),
         }
     }

@@ -147,6 +147,7 @@ async fn core(start: Arc<Start>) {
     let homes = Home::all(&start.config, &start.places, &metrics, CLUSTER);
     let shard = Rc::new(Shard::new(start.config.clone(), &start.cluster_id, homes, metrics));
     *shard.keys.borrow_mut() = start.keys.of_listeners.clone();
+    *shard.own_keys.borrow_mut() = start.keys.own();
     *shard.credentials.borrow_mut() = start.keys.to_brokers.clone();
     shard::set_here(&shard);
     // Order: no job may reach a core before its shard is set.
@@ -208,6 +209,7 @@ async fn lead(shard: &Rc<Shard>, start: &Start) -> Result<Vec<Listening>, Server
     shard.take_office(controller, &node, judged.assignments, left_behind).await.map_err(metadata)?;
     unsynced::begin(&shard.homes).await.map_err(storage)?;
     clear_leftovers(shard, &removed).await?;
+    shard.prepare_keys().await;
     let open = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
         shard.own_coordinators::<Groups>();
         shard.own_coordinators::<Transactions>();

@@ -24,7 +24,7 @@ use crate::metrics::Metrics;
 use crate::partition::Partition;
 use crate::partition::home::Home;
 use crate::partition::settings::TopicSettings;
-use crate::peer::Credentials;
+use crate::peer::{Credentials, OwnKey};
 use crate::promise::{Promise, promise};
 use crate::telemetry::Telemetry;
 
@@ -118,6 +118,8 @@ pub(crate) struct Shard {
     /// Sockets of this core, each with the index of its listener, until clients are let in.
     pub(crate) bound: RefCell<Vec<(usize, Rc<dyn Listener>)>>,
     pub(crate) keys: RefCell<Keys>,
+    /// Towards brokers and controllers.
+    pub(crate) own_keys: RefCell<Vec<OwnKey>>,
     /// For other brokers.
     pub(crate) credentials: RefCell<Credentials>,
     /// Core 0 deals connections and runs the controller; elsewhere these stay empty.
@@ -191,6 +193,7 @@ impl Shard {
             connections: Connections::default(),
             bound: RefCell::default(),
             keys: RefCell::default(),
+            own_keys: RefCell::default(),
             credentials: RefCell::default(),
             dealt: RefCell::new(Dealt::new(cores)),
             connection_limits: RefCell::new(config.connection_limits.clone()),

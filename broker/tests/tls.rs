@@ -18,6 +18,10 @@ mod commands;
 mod healthy;
 #[path = "server/process.rs"]
 mod process;
+#[path = "tls/renewal.rs"]
+mod renewal;
+#[path = "tls/session.rs"]
+mod session;
 #[path = "server/wire.rs"]
 mod wire;
 
@@ -58,6 +62,12 @@ impl Encrypted {
         let socket = TcpStream::connect(&self.address).expect("it listens");
         socket.set_read_timeout(Some(PATIENCE)).expect("a socket of ours");
         socket
+    }
+
+    /// A new connection that has had an answer, if it gets one.
+    fn served(&self, client: &session::Client) -> Option<session::Stream> {
+        let mut stream = session::Stream::new(session::begin(client), self.socket());
+        session::ask(&mut stream, 0).ok().map(|()| stream)
     }
 
     fn address(&self) -> SocketAddr {
@@ -179,18 +189,10 @@ fn what_is_no_handshake_ends_and_holds_nobody_up() {
 
 /// A client need not wait for an answer between the end of the handshake and its first requests.
 #[test]
-#[allow(deprecated, reason = "the provider that the broker has, too")]
 fn what_comes_with_the_end_of_the_handshake_is_answered() {
     const REQUESTS: usize = 3000;
     let broker = Encrypted::start("tls-early", &[("ssl.keystore.location", &key("server.pem"))]);
-    let mut roots = rustls::RootCertStore::empty();
-    let pem = fs::read_to_string(key("ca.pem")).expect("a file in the source tree");
-    let body: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
-    let der = base64::Engine::decode(&base64::engine::general_purpose::STANDARD, body).expect("base64");
-    roots.add(der.into()).expect("a certificate");
-    let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
-    let name = "localhost".try_into().expect("a name");
-    let mut session = rustls::ClientConnection::new(config.into(), name).expect("a session");
+    let mut session = session::begin(&session::client(None));
     let mut socket = broker.socket();
     // ApiVersions 0, without a client's id.
     let request = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];

@@ -36,9 +36,7 @@ pub(super) struct Encrypted {
 
 /// It blocks.
 pub(super) fn key(values: &Values) -> Result<Key, StoreError> {
-    let missing =
-        || StoreError::Setting("ssl.keystore.location", "HTTP needs a key to be encrypted".to_owned());
-    Key::read(ssl_settings(values, LISTENER)?)?.ok_or_else(missing)
+    Key::of_server(ssl_settings(values, LISTENER)?)
 }
 
 impl Encrypted {
@@ -70,7 +68,7 @@ async fn accept(listener: TcpListener, mut key: Key, values: Values, say: mpsc::
             accepted = listener.accept() => match accepted {
                 Ok((stream, peer)) => {
                     let turn = shaking.clone().acquire_owned().await;
-                    let (acceptor, say) = (TlsAcceptor::from(key.server.clone()), say.clone());
+                    let (acceptor, say) = (TlsAcceptor::from(key.side.clone()), say.clone());
                     tokio::spawn(async move {
                         let _turn = turn;
                         match timeout(HANDSHAKE_MAX, acceptor.accept(stream)).await {

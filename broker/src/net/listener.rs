@@ -189,7 +189,7 @@ fn start(shard: &Rc<Shard>, arrival: Arrival) {
 /// Agrees on keys first.
 async fn encrypt(shard: Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, index: usize, mut client: Client) {
     let key = shard.keys.borrow().get(&index).cloned().expect("a listener with TLS has a key");
-    let shaken = within(HANDSHAKE_MAX, Tls::accept(conn.clone(), key.server)).await;
+    let shaken = within(HANDSHAKE_MAX, Tls::accept(conn.clone(), key.side)).await;
     let shaken = shaken.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into())).and_then(|tls| {
         if let Some(certificate) = tls.certificate() {
             let subject = subject(&certificate).map_err(io::Error::other)?;

@@ -5,11 +5,10 @@ use cluster::metadata::SecurityProtocol;
 use super::ServerError;
 use crate::config::Config;
 use crate::config::sasl::ClientLogin;
-use crate::peer::Credentials;
+use crate::peer::{Credentials, OwnKey};
 use crate::security::gssapi;
 use crate::shard::keys::{Keys, ssl_settings};
 use crate::transport::key::Key;
-use crate::transport::sides;
 use crate::transport::stores::StoreError;
 
 #[derive(Clone, Default)]
@@ -20,6 +19,11 @@ pub(super) struct AllKeys {
 }
 
 impl AllKeys {
+    /// Those that other nodes are shown.
+    pub(super) fn own(&self) -> Vec<OwnKey> {
+        [&self.to_brokers, &self.to_controllers].iter().filter_map(|it| it.tls.clone()).collect()
+    }
+
     /// A listener whose key only Java can read is left out if others are left, and told with the remedy; whatever else is wrong
     /// refuses the start.
     pub(super) fn read(config: &mut Config) -> Result<Self, ServerError> {
@@ -32,12 +36,11 @@ impl AllKeys {
                 continue;
             }
             let is_alone = config.listeners.iter().all(|it| it.protocol != SecurityProtocol::Plaintext);
-            match ssl_settings(&config.values, &listener.name).and_then(Key::read) {
-                Ok(Some(key)) => {
+            match ssl_settings(&config.values, &listener.name).and_then(Key::of_server) {
+                Ok(key) => {
                     of_listeners.insert(index, key);
                     index += 1;
                 }
-                Ok(None) => unreachable!("a listener without a key is refused with the settings"),
                 Err(error @ StoreError::Java(..)) if !is_alone => {
                     tracing::warn!("listener {} is not opened: {error}", listener.name);
                     config.listeners.remove(index);
@@ -75,7 +78,7 @@ fn credentials(
 ) -> Result<Credentials, ServerError> {
     let tls = protocol.is_encrypted().then(|| {
         let settings = ssl_settings(&config.values, listener)?;
-        sides::client(&settings)
+        OwnKey::read(listener, settings)
     });
     let refused = |source| ServerError::Keys { listener: listener.to_owned(), source };
     let login = protocol.wants_login().then(|| ClientLogin::of_node(&config.values, listener, mechanism));

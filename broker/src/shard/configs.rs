@@ -5,7 +5,6 @@ use std::rc::Rc;
 
 use cluster::access::Operation;
 use cluster::controller::{AlterConfigs, Command, Reply};
-use cluster::live_settings::key_setting;
 use cluster::metadata::{MetadataRecord, ResourceKind};
 use protocol::error_code::ErrorCode;
 use storage::disk::LocalFuture;
@@ -29,8 +28,6 @@ pub(super) struct Changed {
     /// A broker's, which are defaults of every topic's, too.
     brokers: bool,
     client_metrics: bool,
-    /// Of a listener.
-    keys: bool,
     quotas: bool,
 }
 
@@ -38,7 +35,6 @@ impl Changed {
     pub(super) fn note(&mut self, record: &MetadataRecord) {
         self.quotas |= matches!(record, MetadataRecord::ClientQuota(_));
         let MetadataRecord::Config(record) = record else { return };
-        self.keys |= key_setting(&record.name).is_some();
         match ResourceKind::from_code(record.resource_type) {
             Some(ResourceKind::Topic) => _ = self.topics.insert(record.resource_name.clone()),
             Some(ResourceKind::Broker) => self.brokers = true,
@@ -116,9 +112,6 @@ impl Shard {
             self.live.set(self.config.live_now(&image));
             *self.connection_limits.borrow_mut() = self.config.connection_limits_now(&image);
             self.follow_live();
-            if changed.keys {
-                self.distrust_keys();
-            }
             self.topic_settings.borrow_mut().clear();
             for (id, partition) in self.partitions.borrow().iter() {
                 partition.apply_settings(self.settings_of(&image, id.topic, &partition.topic));

@@ -15,9 +15,21 @@ use crate::transport::stores::StoreError;
 pub(crate) type Keys = BTreeMap<usize, Key>;
 
 impl Shard {
+    /// Core 0, before the first client: what was set while the broker last ran holds, and tokens can be judged. Clients do not try
+    /// again after a login that was refused.
+    pub(crate) async fn prepare_keys(self: &Rc<Self>) {
+        self.renew_keys().await;
+        self.renew_jwks().await;
+    }
+
     /// Core 0: has every core use new keys, where a listener's files are others than they were. What cannot be read changes
     /// nothing.
     pub(crate) async fn renew_keys(self: &Rc<Self>) {
+        let own_keys = self.own_keys.borrow().clone();
+        for key in own_keys {
+            let values = self.config.values_now(&self.image.borrow());
+            key.renewed(ssl_settings(&values, &key.listener).ok()).await;
+        }
         let known: Vec<(usize, Key)> =
             self.keys.borrow().iter().map(|(at, key)| (*at, key.clone())).collect();
         for (index, mut key) in known {
@@ -55,11 +67,6 @@ impl Shard {
             Box::pin(std::future::ready(()))
         })
         .await;
-    }
-
-    /// They are read again though their files are as they were.
-    pub(super) fn distrust_keys(&self) {
-        self.keys.borrow_mut().values_mut().for_each(Key::distrust);
     }
 }
 

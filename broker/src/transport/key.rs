@@ -1,61 +1,80 @@
-//! The key of a listener, which is read anew when its files change.
+//! What one side of TLS goes by, which is read anew when its files or its settings change.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::SystemTime;
 
-use rustls::ServerConfig;
+use rustls::{ClientConfig, ServerConfig};
 
-use super::settings::SslSettings;
+use super::settings::{Secret, SslSettings, Store};
 use super::sides;
 use super::stores::StoreError;
 
-#[derive(Clone)]
-pub(crate) struct Key {
-    pub(crate) server: Arc<ServerConfig>,
+#[derive(Clone, Debug)]
+pub(crate) struct Key<Side = ServerConfig> {
+    pub(crate) side: Arc<Side>,
     pub(crate) settings: Arc<SslSettings>,
-    /// What its files looked like when it was read. None: it is to be read again.
-    seen: Option<Seen>,
+    /// When it was last read, or could not be.
+    seen: Arc<Seen>,
+    read: fn(&SslSettings) -> Result<Arc<Side>, StoreError>,
 }
 
-type Seen = Vec<(PathBuf, Option<(SystemTime, u64)>)>;
+/// All that can change while the broker runs.
+#[derive(Debug, PartialEq)]
+struct Seen {
+    stores: [(Store, Option<Stamp>); 2],
+    key_password: Secret,
+}
+
+/// Inode, size, and the time of the last change. Not that of the content, which tools carry over from other files, and which stays
+/// when a file becomes readable.
+type Stamp = (u64, u64, i64, i64);
 
 impl Key {
-    /// None: there is none. It blocks.
-    pub(crate) fn read(settings: SslSettings) -> Result<Option<Self>, StoreError> {
+    /// It blocks.
+    pub(crate) fn of_server(settings: SslSettings) -> Result<Self, StoreError> {
+        Self::new(settings, sides::server)
+    }
+}
+
+impl Key<ClientConfig> {
+    /// It blocks.
+    pub(crate) fn of_client(settings: SslSettings) -> Result<Self, StoreError> {
+        Self::new(settings, sides::client)
+    }
+}
+
+impl<Side> Key<Side> {
+    fn new(
+        settings: SslSettings,
+        read: fn(&SslSettings) -> Result<Arc<Side>, StoreError>,
+    ) -> Result<Self, StoreError> {
         // Order: who writes while we read is seen the next time.
-        let seen = Some(look_at(&settings));
-        let server = sides::server(&settings)?;
-        Ok(server.map(|server| Self { server, settings: settings.into(), seen }))
+        let seen = look_at(&settings).into();
+        Ok(Self { side: read(&settings)?, settings: settings.into(), seen, read })
     }
 
-    /// Reads what its files hold now. False while they are as they were. What cannot be used is told once, and changes nothing.
+    /// Reads what its stores hold now. False while they are as they were. What cannot be used is told once, and changes nothing.
     /// It blocks.
     pub(crate) fn renew(&mut self, settings: SslSettings) -> Result<bool, StoreError> {
-        let now = Some(look_at(&settings));
-        if self.seen == now {
+        let now = look_at(&settings);
+        if *self.seen == now {
             return Ok(false);
         }
-        self.seen = now;
-        let Some(key) = Self::read(settings)? else {
-            return Err(StoreError::Setting("ssl.keystore.location", "there is no key any more".to_owned()));
-        };
-        *self = key;
+        (self.seen, self.settings) = (now.into(), settings.into());
+        self.side = (self.read)(&self.settings)?;
         Ok(true)
-    }
-
-    /// It is read again though its files are as they were.
-    pub(crate) fn distrust(&mut self) {
-        self.seen = None;
     }
 }
 
 /// It blocks.
 fn look_at(settings: &SslSettings) -> Seen {
-    let files = [&settings.key_store.location, &settings.trust_store.location].into_iter().flatten();
-    let look = |path: &PathBuf| {
-        let found = std::fs::metadata(path).ok();
-        found.and_then(|it| Some((it.modified().ok()?, it.len())))
+    let stamp = |path: &PathBuf| {
+        std::fs::metadata(path).ok().map(|it| (it.ino(), it.len(), it.ctime(), it.ctime_nsec()))
     };
-    files.map(|path| (path.clone(), look(path))).collect()
+    let look = |store: &Store| (store.clone(), store.location.as_ref().and_then(stamp));
+    Seen {
+        stores: [&settings.key_store, &settings.trust_store].map(look),
+        key_password: settings.key_password.clone(),
+    }
 }

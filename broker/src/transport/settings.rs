@@ -21,7 +21,7 @@ pub(crate) struct SslSettings {
 }
 
 /// Where keys or certificates are: in a file, or in the settings themselves.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Store {
     pub(crate) location: Option<PathBuf>,
     pub(crate) password: Secret,

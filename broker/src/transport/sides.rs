@@ -13,9 +13,9 @@ use super::trust::{Clients, Servers};
 
 const CLIENT_AUTH: &str = "ssl.client.auth";
 
-/// Of a listener. None: it has no key. It blocks.
-pub(crate) fn server(settings: &SslSettings) -> Result<Option<Arc<ServerConfig>>, StoreError> {
-    let Some(identity) = identity(settings)? else { return Ok(None) };
+/// Of a listener. It blocks.
+pub(crate) fn server(settings: &SslSettings) -> Result<Arc<ServerConfig>, StoreError> {
+    let identity = identity(settings)?.ok_or("there is no key").map_err(wrong("ssl.keystore.location"))?;
     let provider = provider(settings)?;
     let builder = ServerConfig::builder_with_provider(provider.clone());
     let builder = builder.with_protocol_versions(&versions(settings)?).map_err(wrong("ssl.cipher.suites"))?;
@@ -35,7 +35,7 @@ pub(crate) fn server(settings: &SslSettings) -> Result<Option<Arc<ServerConfig>>
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.ticketer = ring::Ticketer::new().map_err(wrong("ssl.protocol"))?;
     config.send_tls13_tickets = 1;
-    Ok(Some(Arc::new(config)))
+    Ok(Arc::new(config))
 }
 
 const NOBODY_TRUSTED: &str =

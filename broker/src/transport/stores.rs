@@ -163,7 +163,7 @@ mod tests {
             let settings = settings(name, store, key);
             let identity = identity(&settings).unwrap().unwrap();
             assert_eq!(subject(&identity.chain[0]).unwrap(), "CN=localhost,O=Mill,C=DE", "{name}");
-            assert!(sides::server(&settings).unwrap().is_some(), "{name}");
+            assert!(sides::server(&settings).is_ok(), "{name}");
         }
     }
 

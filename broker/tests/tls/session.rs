@@ -1,0 +1,54 @@
+//! TLS as a test speaks it, step by step.
+
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
+use std::sync::Arc;
+
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+
+use crate::key;
+
+pub(crate) type Client = Arc<ClientConfig>;
+pub(crate) type Stream = StreamOwned<ClientConnection, TcpStream>;
+
+pub(crate) fn certificate(name: &str) -> CertificateDer<'static> {
+    CertificateDer::from_pem_file(key(name)).expect("a file in the source tree")
+}
+
+pub(crate) fn private_key(name: &str) -> PrivateKeyDer<'static> {
+    PrivateKeyDer::from_pem_file(key(name)).expect("a file in the source tree")
+}
+
+pub(crate) fn roots() -> Arc<RootCertStore> {
+    let mut roots = RootCertStore::empty();
+    roots.add(certificate("ca.pem")).expect("a certificate");
+    roots.into()
+}
+
+/// `shown`: the file of its own certificate.
+pub(crate) fn client(shown: Option<&str>) -> Client {
+    let builder = ClientConfig::builder().with_root_certificates(roots());
+    Arc::new(match shown {
+        None => builder.with_no_client_auth(),
+        Some(name) => {
+            builder.with_client_auth_cert(vec![certificate(name)], private_key(name)).expect("a pair")
+        }
+    })
+}
+
+pub(crate) fn begin(client: &Client) -> ClientConnection {
+    ClientConnection::new(client.clone(), "localhost".try_into().expect("a name")).expect("a session")
+}
+
+/// ApiVersions 0 with a client's id of some length, and its answer.
+pub(crate) fn ask(stream: &mut Stream, id_bytes: u16) -> io::Result<()> {
+    let (length, id) = (10 + u32::from(id_bytes), vec![b'x'; id_bytes.into()]);
+    let head = [0, 18, 0, 0, 0, 0, 0, 7];
+    stream.sock.set_nodelay(true)?;
+    stream.write_all(&[&length.to_be_bytes()[..], &head, &id_bytes.to_be_bytes(), &id].concat())?;
+    let mut length = [0; 4];
+    stream.read_exact(&mut length)?;
+    stream.read_exact(&mut vec![0; u32::from_be_bytes(length) as usize])
+}
