@@ -14,6 +14,8 @@ use process::Server;
 
 #[path = "cli/process.rs"]
 mod commands;
+#[path = "tls/crowd.rs"]
+mod crowd;
 #[path = "server/healthy.rs"]
 mod healthy;
 #[path = "server/process.rs"]
@@ -217,4 +219,55 @@ fn what_comes_with_the_end_of_the_handshake_is_answered() {
         stream.read_exact(&mut answer).expect("an answer");
         assert_eq!(answer[..4], [0, 0, 0, 7]);
     }
+}
+
+fn asking_for_certificates(name: &str, more: &[(&str, &str)]) -> Encrypted {
+    let (own, ca) = (key("server.pem"), key("ca.pem"));
+    let settings = [
+        ("ssl.keystore.location", &*own),
+        ("ssl.truststore.location", &*ca),
+        ("ssl.client.auth", "required"),
+    ];
+    Encrypted::start(name, &[&settings, more].concat())
+}
+
+#[test]
+fn whom_no_rule_gives_a_name_stays_out() {
+    let broker = asking_for_certificates(
+        "tls-rules",
+        &[("ssl.principal.mapping.rules", "RULE:^CN=(.*),OU=Staff$/$1/")],
+    );
+    assert!(broker.served(&session::client(Some("alice.pem"))).is_none());
+    assert!(broker.server.said().contains("none of `ssl.principal.mapping.rules` fits"));
+}
+
+#[test]
+fn a_certificate_is_looked_at_on_every_connection() {
+    let broker = asking_for_certificates("tls-resumed", &[]);
+    let alice = session::client(Some("alice.pem"));
+    for _ in 0..3 {
+        assert_eq!(broker.served(&alice).unwrap().conn.handshake_kind(), Some(rustls::HandshakeKind::Full));
+    }
+}
+
+#[test]
+fn who_logs_in_needs_a_certificate_only_if_its_listener_says_so() {
+    let settings = [
+        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,SSL:SASL_SSL"),
+        ("sasl.enabled.mechanisms", "SCRAM-SHA-256"),
+        ("listener.name.ssl.ssl.client.auth", "required"),
+    ];
+    let nobody = session::client(None);
+    assert!(asking_for_certificates("tls-login", &settings[..2]).served(&nobody).is_some());
+    assert!(asking_for_certificates("tls-both", &settings).served(&nobody).is_none());
+}
+
+#[test]
+fn certificates_may_stand_in_any_order() {
+    let [ca, own] = ["ca.pem", "server.pem"].map(|name| fs::read_to_string(key(name)).unwrap());
+    let broker = Encrypted::start(
+        "tls-order",
+        &[("ssl.keystore.key", &own), ("ssl.keystore.certificate.chain", &(ca + &own))],
+    );
+    assert!(broker.served(&session::client(None)).is_some());
 }

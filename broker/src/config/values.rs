@@ -153,6 +153,11 @@ impl Values {
         values.give(setting, text, origin)
     }
 
+    /// Whether a listener has a value of its own.
+    pub(crate) fn is_given_for(&self, listener: &str, name: &str) -> bool {
+        self.narrower.get(&listener.to_lowercase()).is_some_and(|own| own.given(name).is_some())
+    }
+
     /// What holds for a listener; and of that, for a SASL mechanism.
     pub(crate) fn narrowed_to(&self, name: &str) -> Self {
         let Some(narrower) = self.narrower.get(&name.to_lowercase()) else {

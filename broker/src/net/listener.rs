@@ -191,9 +191,15 @@ async fn encrypt(shard: Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, index: 
     let key = shard.keys.borrow().get(&index).cloned().expect("a listener with TLS has a key");
     let shaken = within(HANDSHAKE_MAX, Tls::accept(conn.clone(), key.side)).await;
     let shaken = shaken.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into())).and_then(|tls| {
-        if let Some(certificate) = tls.certificate() {
+        // Where there is a login, that says who it is.
+        if !shard.config.listeners[index].protocol.wants_login()
+            && let Some(certificate) = tls.certificate()
+        {
             let subject = subject(&certificate).map_err(io::Error::other)?;
-            client.identity.principal = Arc::new(Principal::user(key.settings.names.user(&subject)));
+            let unfit =
+                || io::Error::other(format!("none of `ssl.principal.mapping.rules` fits {subject:?}"));
+            let user = key.settings.names.user(&subject).ok_or_else(unfit)?;
+            client.identity.principal = Arc::new(Principal::user(user));
         }
         Ok(tls)
     });

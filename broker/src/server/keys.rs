@@ -7,7 +7,7 @@ use crate::config::Config;
 use crate::config::sasl::ClientLogin;
 use crate::peer::{Credentials, OwnKey};
 use crate::security::gssapi;
-use crate::shard::keys::{Keys, ssl_settings};
+use crate::shard::keys::{Keys, settings_towards_clients, ssl_settings};
 use crate::transport::key::Key;
 use crate::transport::stores::StoreError;
 
@@ -36,8 +36,16 @@ impl AllKeys {
                 continue;
             }
             let is_alone = config.listeners.iter().all(|it| it.protocol != SecurityProtocol::Plaintext);
-            match ssl_settings(&config.values, &listener.name).and_then(Key::of_server) {
+            match settings_towards_clients(&config.values, listener).and_then(Key::of_server) {
                 Ok(key) => {
+                    if ssl_settings(&config.values, &listener.name)
+                        .is_ok_and(|said| said.client_auth != key.settings.client_auth)
+                    {
+                        let name = listener.name.to_lowercase();
+                        tracing::warn!(
+                            "who logs in needs no certificate unless `listener.name.{name}.ssl.client.auth` says so"
+                        );
+                    }
                     of_listeners.insert(index, key);
                     index += 1;
                 }

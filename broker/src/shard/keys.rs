@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::Shard;
+use crate::config::Listener;
 use crate::config::values::Values;
 use crate::promise::aside;
 use crate::transport::key::Key;
-use crate::transport::settings::SslSettings;
+use crate::transport::settings::{ClientAuth, SslSettings};
 use crate::transport::stores::StoreError;
 
 /// Those of every listener that has some, by its index.
@@ -35,7 +36,7 @@ impl Shard {
         for (index, mut key) in known {
             let listener = &self.config.listeners[index].name;
             let values = self.config.values_now(&self.image.borrow());
-            let renewed = match ssl_settings(&values, listener) {
+            let renewed = match settings_towards_clients(&values, &self.config.listeners[index]) {
                 Ok(settings) => {
                     let renewed;
                     (key, renewed) = aside(move || {
@@ -68,6 +69,18 @@ impl Shard {
         })
         .await;
     }
+}
+
+/// Kafka: who logs in is asked for a certificate, too, only where the listener itself says so (KIP-684).
+pub(crate) fn settings_towards_clients(
+    values: &Values,
+    listener: &Listener,
+) -> Result<SslSettings, StoreError> {
+    let mut settings = ssl_settings(values, &listener.name)?;
+    if listener.protocol.wants_login() && !values.is_given_for(&listener.name, "ssl.client.auth") {
+        settings.client_auth = ClientAuth::None;
+    }
+    Ok(settings)
 }
 
 /// What a listener's TLS goes by.

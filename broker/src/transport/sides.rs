@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use rustls::crypto::ring::kx_group;
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::server::NoServerSessionStorage;
+use rustls::server::{NoServerSessionStorage, ProducesTickets};
+use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion, version};
 
 use super::settings::{ClientAuth, SslSettings};
-use super::stores::{StoreError, identity, trusted};
+use super::stores::{Identity, StoreError, identity, trusted};
 use super::trust::{Clients, Servers};
 
 const CLIENT_AUTH: &str = "ssl.client.auth";
@@ -17,6 +18,7 @@ const CLIENT_AUTH: &str = "ssl.client.auth";
 pub(crate) fn server(settings: &SslSettings) -> Result<Arc<ServerConfig>, StoreError> {
     let identity = identity(settings)?.ok_or("there is no key").map_err(wrong("ssl.keystore.location"))?;
     let provider = provider(settings)?;
+    let identity = own_first(identity, &provider);
     let builder = ServerConfig::builder_with_provider(provider.clone());
     let builder = builder.with_protocol_versions(&versions(settings)?).map_err(wrong("ssl.cipher.suites"))?;
     let builder = match settings.client_auth {
@@ -33,9 +35,35 @@ pub(crate) fn server(settings: &SslSettings) -> Result<Arc<ServerConfig>, StoreE
     // What a session needs to be resumed its client keeps, so that any core can do it. And many a client's first request waits for a
     // packet that follows the handshake.
     config.session_storage = Arc::new(NoServerSessionStorage {});
-    config.ticketer = ring::Ticketer::new().map_err(wrong("ssl.protocol"))?;
+    config.ticketer = match settings.client_auth {
+        ClientAuth::None => ring::Ticketer::new().map_err(wrong("ssl.protocol"))?,
+        ClientAuth::Requested | ClientAuth::Required => Arc::new(VoidTickets),
+    };
     config.send_tls13_tickets = 1;
     Ok(Arc::new(config))
+}
+
+/// Nobody looks at the certificate of a session that is resumed, and each one brings a ticket for the next: a certificate would
+/// never expire.
+#[derive(Debug)]
+struct VoidTickets;
+
+impl ProducesTickets for VoidTickets {
+    fn enabled(&self) -> bool {
+        true
+    }
+
+    fn lifetime(&self) -> u32 {
+        1
+    }
+
+    fn encrypt(&self, _: &[u8]) -> Option<Vec<u8>> {
+        Some(vec![0; 32])
+    }
+
+    fn decrypt(&self, _: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
 }
 
 const NOBODY_TRUSTED: &str =
@@ -47,16 +75,28 @@ pub(crate) fn client(settings: &SslSettings) -> Result<Arc<ClientConfig>, StoreE
     let trusted = trusted(settings)?.unwrap_or_else(|| rustls_native_certs::load_native_certs().certs);
     let servers = Servers::new(trusted, settings.checks_host_name, provider.clone());
     let servers = servers.map_err(wrong("ssl.truststore.location"))?;
-    let builder = ClientConfig::builder_with_provider(provider);
+    let builder = ClientConfig::builder_with_provider(provider.clone());
     let builder = builder.with_protocol_versions(&versions(settings)?).map_err(wrong("ssl.cipher.suites"))?;
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(servers));
-    let config = match identity(settings)? {
+    let config = match identity(settings)?.map(|it| own_first(it, &provider)) {
         None => builder.with_no_client_auth(),
         Some(identity) => builder
             .with_client_auth_cert(identity.chain, identity.key)
             .map_err(wrong("ssl.keystore.location"))?,
     };
     Ok(Arc::new(config))
+}
+
+/// A file may have its certificates in any order; TLS wants that of the key first.
+fn own_first(mut identity: Identity, provider: &CryptoProvider) -> Identity {
+    let Identity { key, chain } = &mut identity;
+    let own = chain
+        .iter()
+        .position(|it| CertifiedKey::from_der(vec![it.clone()], key.clone_key(), provider).is_ok());
+    if let Some(own) = own {
+        chain[..=own].reverse();
+    }
+    identity
 }
 
 fn wrong<E: ToString>(setting: &'static str) -> impl Fn(E) -> StoreError {

@@ -9,7 +9,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use super::pem;
 use super::settings::{SslSettings, Store};
 
-/// A private key, and the certificates that go with it, its own first.
+/// A private key, and the certificates that go with it.
 pub(crate) struct Identity {
     pub(crate) key: PrivateKeyDer<'static>,
     pub(crate) chain: Vec<CertificateDer<'static>>,

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use reactor::{Conn, Socket, host};
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
+use rustls::{ClientConfig, ClientConnection, Connection, ProtocolVersion, ServerConfig, ServerConnection};
 use storage::disk::{Class, LocalFuture};
 
 use crate::patience::within;
@@ -123,10 +123,16 @@ impl Tls {
         loop {
             let is_over = take(session, into)?;
             if is_over || heard.is_empty() {
+                // rustls gives back the room of a large record when it is about to read.
+                let _ = session.read_tls(&mut Silence);
                 return Ok(Heard { bytes: into.len() - before, is_over });
             }
             session.read_tls(&mut heard)?;
             session.process_new_packets().map_err(io::Error::other)?;
+            // The refusal goes out with the farewell. Else it would wait for the next answer, and the other side for it.
+            if session.wants_write() && session.protocol_version() == Some(ProtocolVersion::TLSv1_2) {
+                return Err(io::Error::other("TLS is not negotiated anew"));
+            }
         }
     }
 
@@ -140,6 +146,15 @@ impl Tls {
         }
         IoSlice::advance_slices(gather, taken);
         said(session)
+    }
+}
+
+/// Nothing has come, and that is not the end.
+struct Silence;
+
+impl io::Read for Silence {
+    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+        Err(io::ErrorKind::WouldBlock.into())
     }
 }
 
@@ -188,8 +203,7 @@ fn take(session: &mut Connection, into: &mut BytesMut) -> io::Result<bool> {
 impl Conn for Tls {
     fn read<'a>(&'a self, into: &'a mut BytesMut) -> LocalFuture<'a, io::Result<usize>> {
         Box::pin(async move {
-            let early = self.early.take();
-            let mut heard = self.decrypt(&early, into)?;
+            let mut heard = self.decrypt(&self.early.take(), into)?;
             while heard.bytes == 0 && !heard.is_over {
                 let mut encrypted = BytesMut::new();
                 let room = into.capacity() - into.len();

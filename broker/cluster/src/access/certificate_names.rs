@@ -2,7 +2,7 @@
 
 use regex::Regex;
 
-/// Kafka: the first rule that fits counts; without one, the name stays as it is.
+/// Kafka: the first rule that fits counts; whom none fits stays out. No rules at all are `DEFAULT`.
 #[derive(Clone, Debug, Default)]
 pub struct CertificateNames(Vec<Rule>);
 
@@ -42,8 +42,11 @@ impl CertificateNames {
     }
 
     /// The user whom a subject such as `CN=eve,O=Mill` stands for.
-    pub fn user(&self, subject: &str) -> String {
-        self.0.iter().find_map(|rule| rule.apply(subject)).unwrap_or_else(|| subject.to_owned())
+    pub fn user(&self, subject: &str) -> Option<String> {
+        if self.0.is_empty() {
+            return Some(subject.to_owned());
+        }
+        self.0.iter().find_map(|rule| rule.apply(subject))
     }
 }
 
@@ -96,7 +99,7 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Java's `$1x` is group 1 with an x behind it; here that would be a group called `1x`.
-fn braced(replacement: &str) -> String {
+pub(super) fn braced(replacement: &str) -> String {
     let mut braced = String::new();
     let mut chars = replacement.chars().peekable();
     while let Some(char) = chars.next() {
@@ -127,10 +130,13 @@ mod tests {
             ("cn=Eve,O=x", "eve"),
             ("OU=JavaSoft", "OU=JavaSoft"),
         ] {
-            assert_eq!(names.user(subject), user);
+            assert_eq!(names.user(subject).unwrap(), user);
         }
-        assert_eq!(CertificateNames::parse("RULE:^CN=(.*)$/u\\/$1_$/U").unwrap().user("CN=a"), "U/A_$");
-        assert_eq!(CertificateNames::default().user("CN=a"), "CN=a");
+        assert_eq!(
+            CertificateNames::parse("RULE:^CN=(.*)$/u\\/$1_$/U").unwrap().user("CN=a").unwrap(),
+            "U/A_$"
+        );
+        assert_eq!(CertificateNames::default().user("CN=a").unwrap(), "CN=a");
         for bad in ["default", "RULE:a", "RULE:(/x/", "DEFAULT x", "RULE:^a$/b"] {
             assert!(CertificateNames::parse(bad).is_err(), "{bad}");
         }

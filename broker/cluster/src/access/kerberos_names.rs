@@ -2,6 +2,8 @@
 
 use regex::Regex;
 
+use super::certificate_names::braced;
+
 /// Kafka: the first rule that fits counts; without one, nobody comes in.
 #[derive(Clone, Debug, Default)]
 pub struct KerberosNames {
@@ -43,7 +45,7 @@ impl KerberosNames {
             let part = |at: usize| found.get(at).map(|it| it.as_str());
             let pattern = |text: &str| Regex::new(text).map_err(|error| error.to_string());
             let replace = part(4).map(|from| {
-                Ok::<_, String>((pattern(from)?, part(5).unwrap_or_default().to_owned(), part(6).is_some()))
+                Ok::<_, String>((pattern(from)?, braced(part(5).unwrap_or_default()), part(6).is_some()))
             });
             Ok(Rule::Shaped(Shaped {
                 parts: part(1)
@@ -128,6 +130,7 @@ mod tests {
         assert_eq!(mapped.user("foo/too@HERE").as_deref(), Ok("F00.T00"));
         assert_eq!(mapped.user("carol@HERE").as_deref(), Ok("carol"));
         assert!(names(&["RULE:[1:$1@$0]"]).user("bob@THERE").is_err(), "no simple name");
+        assert_eq!(names(&["RULE:[1:$1]s/(.+)/$1_ext/"]).user("bob@THERE").as_deref(), Ok("bob_ext"));
         for bad in ["", "RULE:", "RULE:[1]", "RULE:[x:$1]", "RULE:[1:$1](*)"] {
             assert!(KerberosNames::parse(&[bad.to_owned()], "HERE").is_err(), "{bad}");
         }

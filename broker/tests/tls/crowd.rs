@@ -1,0 +1,69 @@
+//! Ten thousand clients with TLS. `-- --nocapture crowd` shows the figures.
+
+use std::time::{Duration, Instant};
+
+use rustls::client::Resumption;
+
+use crate::healthy::Healthy;
+use crate::session::{self, Client, Stream, ask};
+use crate::{Encrypted, PATIENCE, key};
+
+const CLIENTS: usize = 10_000;
+const QUIET_BYTES_MAX: u64 = 20 << 10;
+
+fn start(name: &str) -> (Encrypted, Client) {
+    let settings = [("ssl.keystore.location", &*key("server.pem")), ("socket.listen.backlog.size", "4096")];
+    let mut client = (*session::client(None)).clone();
+    client.resumption = Resumption::disabled();
+    (Encrypted::start(name, &settings), client.into())
+}
+
+/// It has said the first of its handshake.
+fn newcomer(broker: &Encrypted, client: &Client) -> Stream {
+    let mut stream = Stream::new(session::begin(client), broker.socket());
+    stream.conn.write_tls(&mut stream.sock).expect("it is listened to");
+    stream
+}
+
+/// One test for both, so that one crowd has descriptors at a time.
+#[test]
+fn ten_thousand_come_at_once_and_take_little_room_while_quiet() {
+    quiet();
+    at_once();
+}
+
+fn quiet() {
+    let (broker, client) = start("tls-quiet");
+    let before = broker.server.resident_bytes();
+    let mut all = Vec::new();
+    while all.len() < CLIENTS {
+        let some: Vec<Stream> = (0..100).map(|_| newcomer(&broker, &client)).collect();
+        for mut stream in some {
+            // Nearly the largest record that TLS has.
+            ask(&mut stream, 16_000).expect("an answer");
+            all.push(stream.sock);
+        }
+    }
+    let each = broker.server.resident_bytes().saturating_sub(before) / CLIENTS as u64;
+    println!("{CLIENTS} quiet connections with TLS: {each} bytes each");
+    assert!(each <= QUIET_BYTES_MAX, "{each} bytes each");
+}
+
+fn at_once() {
+    /// Well within what the broker gives a handshake. On a busy machine some need more, and come again.
+    const IN_TIME: Duration = Duration::from_secs(25);
+    let (broker, client) = start("tls-crowd");
+    let (healthy, began) = (Healthy::start(broker.address()), Instant::now());
+    let all: Vec<Stream> = (0..CLIENTS).map(|_| newcomer(&broker, &client)).collect();
+    let mut late = 0;
+    for mut stream in all {
+        if let Err(error) = ask(&mut stream, 0) {
+            assert!(began.elapsed() > IN_TIME, "{error}");
+            late += 1;
+        }
+    }
+    let (took, waited) = (began.elapsed(), healthy.stop(PATIENCE));
+    println!("{CLIENTS} handshakes at once: {took:?}, {late} too late; another client: {waited:?}");
+    assert!(waited.mean < Duration::from_secs(1), "{waited:?}");
+    assert!(broker.served(&client).is_some());
+}
