@@ -254,10 +254,91 @@ fn tokens_of_others_need_a_right() {
     };
     assert_eq!((seen(&mut carol), seen(&mut dave)), (1, 0));
     let bootstrap = broker.server.bootstrap();
-    for operation in ["create-tokens", "describe-tokens"] {
+    // First the one that he has asked for himself, then all of hers.
+    for (operation, tokens) in [("create-tokens", 1), ("describe-tokens", 3)] {
         let words = ["acl", "add", "--allow-principal", "User:dave", "--operation", operation];
         let done = run(&[&words[..], &["--user-principal", "User:carol", "-b", &bootstrap]].concat(), b"");
         assert_eq!(done.code, 0, "{done:?}");
+        assert_eq!((made(&mut dave), seen(&mut dave)), ((0, 64), tokens));
     }
-    assert_eq!((made(&mut dave), seen(&mut dave)), ((0, 64), 2));
+}
+
+#[test]
+fn a_login_that_never_ends_is_ended() {
+    let broker = Guarded::start("logins-slow", &["connections.max.idle.ms=3000"]);
+    let (mut wire, began) = (Wire::connect(broker.address), Instant::now());
+    wire.send(&100_000_i32.to_be_bytes()).unwrap();
+    while wire.send(&[0]).is_ok() && !matches!(wire.hear(Duration::from_millis(200)), Heard::Closed) {
+        assert!(began.elapsed() < PATIENCE, "a byte now and then keeps it open");
+    }
+}
+
+#[test]
+fn a_stranger_uses_up_nobodys_quota() {
+    let broker = Guarded::start("logins-quota", &[]);
+    let set = run(
+        &[
+            "quota",
+            "set",
+            "--client",
+            "hostile",
+            "producer_byte_rate=10000",
+            "-b",
+            &broker.server.bootstrap(),
+        ],
+        b"",
+    );
+    assert_eq!(set.code, 0, "{set:?}");
+    let produce = |wire: &mut Wire, bytes| {
+        let request = wire::produce_request("t", 0, Some(&vec![0; bytes]), 1);
+        wire.try_ask::<_, protocol::messages::ProduceResponse>(9, &request)
+    };
+    assert!(produce(&mut Wire::connect(broker.address), 400_000).is_err());
+    assert_eq!(produce(&mut broker.logged_in("carol", "c"), 10).unwrap().throttle_time_ms, 0);
+}
+
+fn begin_scram(broker: &Guarded, user: &str, nonce: &str) -> SaslAuthenticateResponse {
+    let mut wire = Wire::connect(broker.address);
+    shake_hands(&mut wire, 1, "SCRAM-SHA-512");
+    wire.ask(2, &SaslAuthenticateRequest { auth_bytes: format!("n,,n={user},r={nonce}").into() })
+}
+
+#[test]
+fn nothing_large_is_kept_for_a_stranger() {
+    let broker = Guarded::start("logins-large", &[]);
+    assert_eq!(begin_scram(&broker, "alice", &"x".repeat(500_000)).error_code, 58);
+}
+
+#[test]
+fn salts_look_like_those_of_kafkas_tools_whether_a_user_exists_or_not() {
+    let broker = Guarded::start("logins-salts", &[]);
+    broker.add_user("alice", "x");
+    for user in ["alice", "nobody"] {
+        let asked = String::from_utf8(begin_scram(&broker, user, "abc").auth_bytes.to_vec()).unwrap();
+        let salt = asked.split(',').find_map(|part| part.strip_prefix("s=")).unwrap();
+        let salt = base64::Engine::decode(&base64::engine::general_purpose::STANDARD, salt).unwrap();
+        assert!((18..=26).contains(&salt.len()) && salt.iter().all(u8::is_ascii_alphanumeric), "{asked}");
+    }
+}
+
+#[test]
+fn tokens_of_an_identity_provider_count_from_the_start_and_only_with_its_keys() {
+    let fixtures = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/jwt");
+    for (file, has_keys) in [("jwks.json", true), ("missing.json", false)] {
+        let settings = [
+            "sasl.enabled.mechanisms=OAUTHBEARER",
+            &format!("sasl.oauthbearer.jwks.endpoint.url=file:{fixtures}/{file}"),
+            "sasl.oauthbearer.expected.issuer=https://issuer.example",
+            "sasl.oauthbearer.expected.audience=kafka",
+        ];
+        let broker = Guarded::start("logins-bearer", &settings);
+        let token = include_str!("fixtures/jwt/tokens.tsv").split_whitespace().nth(1).unwrap();
+        let mut wire = Wire::connect(broker.address);
+        shake_hands(&mut wire, 1, "OAUTHBEARER");
+        let auth_bytes = format!("n,,\x01auth=Bearer {token}\x01\x01").into();
+        let _: SaslAuthenticateResponse = wire.ask(2, &SaslAuthenticateRequest { auth_bytes });
+        assert!(!is_served(&mut wire));
+        // It is of 1970, which is looked at once its signature fits.
+        assert_eq!(broker.server.said().contains("it has expired"), has_keys);
+    }
 }

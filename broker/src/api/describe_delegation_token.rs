@@ -64,9 +64,11 @@ pub(crate) fn handle(
     header.reply(&DescribeDelegationTokenResponse { tokens, ..Default::default() })
 }
 
-/// Its owner, or somebody who may renew it.
+/// Its owner, who asked for it, or somebody who may renew it.
 fn is_of(token: &DelegationTokenRecord, principal: &str) -> bool {
-    token.owner == principal || token.renewers.iter().any(|renewer| renewer == principal)
+    token.owner == principal
+        || token.requester == principal
+        || token.renewers.iter().any(|renewer| renewer == principal)
 }
 
 fn described(

@@ -48,8 +48,11 @@ pub(super) fn dispatch(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Repl
 }
 
 impl Counted {
-    /// None for what is no request.
+    /// None for what is no request, and before a login: a stranger could name any client's id, and use up its quota.
     fn begin(shard: &Rc<Shard>, caller: &Caller, frame: &Bytes) -> Option<Self> {
+        if !caller.identity.borrow().login.is_settled() {
+            return None;
+        }
         let head = RequestHead::decode(&mut Reader::new(frame)).ok()?;
         let client_id = match head.client_id {
             Some(Cow::Borrowed(id)) => frame.slice_ref(id.as_bytes()),

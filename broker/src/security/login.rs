@@ -69,6 +69,20 @@ impl Login {
         matches!(self, Self::UnderWay(attempt) if attempt.is_bare)
     }
 
+    /// Whether it is known who the client is, as far as anybody asks.
+    pub(crate) fn is_settled(&self) -> bool {
+        matches!(self, Self::NotAsked | Self::Done(_))
+    }
+
+    /// Since when the client owes a login, if it does.
+    pub(crate) fn owed_since_ns(&self, opened_ns: u64) -> Option<u64> {
+        match self {
+            Self::Expected { .. } => Some(opened_ns),
+            Self::UnderWay(attempt) => Some(attempt.began_again_ns.unwrap_or(opened_ns)),
+            Self::NotAsked | Self::Done(_) | Self::Failed => None,
+        }
+    }
+
     /// The client is in, or nobody asks; and if it was in, its time is not over.
     fn is_in(&self, now_ns: impl FnOnce() -> u64) -> bool {
         match self {

@@ -6,7 +6,7 @@ mod message;
 mod server;
 
 pub(crate) use client::Client;
-pub(crate) use credential::{Credential, Hash, ITERATIONS_MIN, salted_password};
+pub(crate) use credential::{Credential, Hash, ITERATIONS_MIN, salt, salted_password};
 pub(crate) use server::Server;
 
 #[cfg(test)]

@@ -20,6 +20,8 @@ const ISR_EVERY: Duration = Duration::from_secs(1);
 const EXPIRE_EVERY: Duration = Duration::from_secs(60);
 const RETRY_EVERY: Duration = Duration::from_secs(60);
 const IDLE_EVERY: Duration = Duration::from_secs(1);
+/// How long a login may take. Until then anybody holds a descriptor, and a place among `max.connections`.
+const LOGIN_MAX_NS: u64 = 60_000_000_000;
 /// What was read ahead is kept so long for its reader, and no longer than twice that.
 const AGE_EVERY: Duration = Duration::from_secs(5);
 const CLIENTS_EVERY: Duration = Duration::from_secs(1);
@@ -147,6 +149,10 @@ fn close_idle(shard: &Shard) {
     let now_ns = host().now_ns();
     if idle_max_ns > 0 && now_ns > idle_max_ns {
         shard.connections.close_idle(now_ns - idle_max_ns);
+    }
+    if !shard.config.sasl.is_empty() {
+        let login_max_ns = if idle_max_ns > 0 { idle_max_ns.min(LOGIN_MAX_NS) } else { LOGIN_MAX_NS };
+        shard.connections.close_unknown(now_ns.saturating_sub(login_max_ns));
     }
 }
 

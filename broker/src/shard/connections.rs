@@ -25,6 +25,8 @@ pub(crate) struct Connection {
     /// The same, if it is encrypted.
     pub(crate) tls: Option<Rc<Tls>>,
     pub(crate) caller: Caller,
+    /// When this core began to serve it.
+    pub(crate) opened_ns: u64,
     /// When bytes last went either way.
     pub(crate) active_ns: Cell<u64>,
     /// Requests read whose answers are not written yet.
@@ -153,6 +155,16 @@ impl Connections {
         let open = self.open.borrow();
         let idle = open.values().filter(|connection| connection.active_ns.get() < before_ns);
         idle.map(|connection| connection.conn.close()).count()
+    }
+
+    /// Closes those that have owed a login since before `before_ns`, however much they say.
+    pub(crate) fn close_unknown(&self, before_ns: u64) {
+        for connection in self.open.borrow().values() {
+            let since_ns = connection.caller.identity.borrow().login.owed_since_ns(connection.opened_ns);
+            if since_ns.is_some_and(|since_ns| since_ns < before_ns) {
+                connection.conn.close();
+            }
+        }
     }
 
     /// Closes those that are open among these.

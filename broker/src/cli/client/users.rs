@@ -16,9 +16,7 @@ use protocol::messages::{
 use rustix::rand::{GetRandomFlags, getrandom};
 
 use super::{Client, ClientError, To};
-use crate::security::scram::{Hash, salted_password};
-
-const SALT_BYTES: usize = 24;
+use crate::security::scram::{Hash, salt, salted_password};
 
 impl Client {
     pub(crate) fn users(&mut self) -> Result<Vec<DescribeUserScramCredentialsResult>, ClientError> {
@@ -57,14 +55,15 @@ impl Client {
         password: &str,
         iterations: NonZeroU32,
     ) -> Result<(), ClientError> {
-        let mut salt = vec![0; SALT_BYTES];
-        getrandom(&mut salt, GetRandomFlags::empty()).expect("Linux has random bytes once it runs");
+        let mut random = [0; _];
+        getrandom(&mut random, GetRandomFlags::empty()).expect("Linux has random bytes once it runs");
+        let salt = salt(random);
         let salted_password = salted_password(hash, password, &salt, iterations);
         let upsertion = ScramCredentialUpsertion {
             name: name.to_owned(),
             mechanism: hash.code(),
             iterations: iterations.get().cast_signed(),
-            salt: salt.into(),
+            salt,
             salted_password: Bytes::from(salted_password),
         };
         let upsertions = vec![upsertion];

@@ -22,7 +22,7 @@ use storage::format::METADATA_LOG;
 
 use crate::cli::failure::Failure;
 use crate::controller::snapshot::FIRST;
-use crate::security::scram::{Credential, Hash, ITERATIONS_MIN};
+use crate::security::scram::{Credential, Hash, ITERATIONS_MIN, salt};
 use crate::server::data_dirs::OWNER_ONLY;
 
 /// A user as `--add-scram` has it: `SCRAM-SHA-256=[name=alice,password=secret]`.
@@ -37,9 +37,9 @@ const ITERATIONS_MAX: u32 = 16_384;
 
 /// A user as the command line names one.
 pub(super) fn user(text: &str) -> Result<User, String> {
-    let mut salt = [0; 24];
-    getrandom(&mut salt, GetRandomFlags::empty()).map_err(|error| error.to_string())?;
-    User::parse(text, Bytes::copy_from_slice(&salt))
+    let mut random = [0; _];
+    getrandom(&mut random, GetRandomFlags::empty()).map_err(|error| error.to_string())?;
+    User::parse(text, salt(random))
 }
 
 impl User {

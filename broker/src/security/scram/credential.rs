@@ -120,11 +120,14 @@ impl Credential {
         let first = security.scram.values().find(|it| it.mechanism == hash.code());
         let secret = first.map_or(&[][..], |it| &it.server_key);
         let drawn = |what: &str| hash.keyed(secret, format!("{what} {user}").as_bytes());
-        let salt = Bytes::copy_from_slice(drawn("salt").as_ref());
-        let salt_bytes = first.map_or(SALT_BYTES, |it| it.salt.len()).min(salt.len());
+        let random = [drawn("salt").as_ref(), drawn("more salt").as_ref()].concat();
+        let salt = match first.filter(|it| !it.salt.iter().all(u8::is_ascii_alphanumeric)) {
+            Some(first) => random.into_iter().take(first.salt.len()).collect(),
+            None => salt(*random.first_chunk().expect("a digest is longer")),
+        };
         let iterations = first.and_then(|it| u32::try_from(it.iterations).ok()).unwrap_or(ITERATIONS_MIN);
         Self {
-            salt: salt.slice(..salt_bytes),
+            salt,
             iterations,
             stored_key: Bytes::copy_from_slice(drawn("stored key").as_ref()),
             server_key: Bytes::copy_from_slice(drawn("server key").as_ref()),
@@ -132,5 +135,18 @@ impl Credential {
     }
 }
 
-/// Of what Kafka's tools make.
-const SALT_BYTES: usize = 26;
+/// Kafka: 130 random bits as a number to the base of 36. Anybody is told a user's salt, so all have to look alike.
+pub(crate) fn salt(mut random: [u8; 17]) -> Bytes {
+    const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
+    random[0] &= 0b11;
+    let mut digits = Vec::new();
+    while digits.is_empty() || random != [0; 17] {
+        let mut rest = 0;
+        for byte in &mut random {
+            let part = rest * 256 + usize::from(*byte);
+            (*byte, rest) = ((part / DIGITS.len()) as u8, part % DIGITS.len());
+        }
+        digits.push(DIGITS[rest]);
+    }
+    digits.into_iter().rev().collect()
+}

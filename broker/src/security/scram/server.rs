@@ -9,6 +9,9 @@ use super::message::{ClientFinal, ClientFirst};
 use crate::security::exchange::{Known, Refused, Shown, Step};
 use crate::security::plain::OTHER_AUTHORIZATION;
 
+/// The first message is kept three times over until the second comes, for somebody who has shown nothing yet.
+const MESSAGE_BYTES_MAX: usize = 4096;
+
 #[derive(Clone, Debug)]
 pub(crate) struct Server {
     hash: Hash,
@@ -34,6 +37,9 @@ impl Server {
     }
 
     pub(crate) fn step(&mut self, message: &[u8], known: &Known<'_>) -> Result<Step, Refused> {
+        if message.len() > MESSAGE_BYTES_MAX {
+            return Err(Refused::plainly());
+        }
         let text = std::str::from_utf8(message).map_err(|_| Refused::plainly())?;
         match self.asked.take() {
             None => self.ask(&ClientFirst::parse(text).ok_or_else(Refused::plainly)?, known),
