@@ -393,7 +393,7 @@ impl Layers {
             self.give("cores", &shards.to_string(), argument("--shards"));
         }
         for setting in &command_line.settings {
-            let origin = argument(&format!("--set {setting}"));
+            let origin = argument(&format!("--set {}", values::without_secret(setting)));
             match setting.split_once('=') {
                 Some((name, text)) => self.give(name.trim(), text, origin),
                 None => self.problems.push(Problem { origin, message: "not KEY=VALUE".to_owned() }),

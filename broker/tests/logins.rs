@@ -342,3 +342,55 @@ fn tokens_of_an_identity_provider_count_from_the_start_and_only_with_its_keys() 
         assert_eq!(broker.server.said().contains("it has expired"), has_keys);
     }
 }
+
+#[test]
+fn no_plug_in_that_says_who_comes_is_passed_over() {
+    let folder = commands::Folder::new("logins-plug-ins");
+    let file = folder.path().join("server.properties");
+    for setting in [
+        "principal.builder.class",
+        "listener.name.sasl_plaintext.principal.builder.class",
+        "listener.name.sasl_plaintext.plain.sasl.server.callback.handler.class",
+    ] {
+        for (protocol, is_taken) in [("PLAINTEXT", true), ("SASL_PLAINTEXT", false)] {
+            let listener = format!("listeners={protocol}://localhost:9092\nsasl.enabled.mechanisms=PLAIN");
+            std::fs::write(&file, format!("{listener}\n{USERS}\n{setting}=com.example.Own\n")).unwrap();
+            let done = commands::offline(&["config", "check"], &file);
+            assert_eq!(done.code == 0, is_taken, "{setting}: {done:?}");
+        }
+    }
+}
+
+#[test]
+fn no_secret_is_in_an_error() {
+    let mut server = Server::start("logins-errors", &[]);
+    server.stop();
+    let key =
+        format!("ssl.keystore.key=-----BEGIN PRIVATE KEY {} -----END PRIVATE KEY-----", "geheim".repeat(30));
+    for (protocol, setting) in [
+        ("SSL", &*key),
+        ("SASL_PLAINTEXT", "sasl.jaas.config=Module required user_a=geheim"),
+        ("PLAINTEXT", "ssl.keystore.pasword=geheim"),
+        ("PLAINTEXT", "ssl.keystore.password:geheim"),
+    ] {
+        let listeners = format!("listeners={protocol}://{}", server.address());
+        server.set_arguments(&["--set", &listeners, "--set", setting]);
+        assert!(!server.refused().contains("geheim"), "{setting}");
+    }
+}
+
+#[test]
+fn no_secret_is_in_the_log_or_among_the_settings_shown() {
+    let broker =
+        Guarded::start("logins-secrets", &["delegation.token.secret.key=geheim", "ssl.key.password=geheim"]);
+    let config = |words: &[&str]| {
+        let done = run(&[&["config"], words, &["-b", &broker.server.bootstrap()]].concat(), b"");
+        assert!(done.code == 0 && !format!("{done:?}").contains("geheim"), "{done:?}");
+    };
+    config(&["set", "broker-loggers", "1", "root=TRACE"]);
+    config(&["set", "broker", "1", "listener.name.ssl.ssl.keystore.password=geheim"]);
+    config(&["get", "broker", "1"]);
+    broker.add_user("alice", "geheim");
+    say(&mut broker.greeted(), "carol", "geheim");
+    assert!(!broker.server.said().contains("geheim"));
+}

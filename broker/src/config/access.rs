@@ -57,7 +57,9 @@ pub(super) fn authorizer(values: &Values, warnings: &mut Vec<String>) -> Result<
             "`{class}` is a plug-in, and those are not supported: Kafka's own authorizer decides in its place"
         ));
     }
-    let allow_everyone_if_no_acl_found = values.boolean("allow.everyone.if.no.acl.found");
+    // A plug-in keeps its rules elsewhere: no ACL would be found, and everybody who logs in could do everything.
+    let allow_everyone_if_no_acl_found =
+        class == STANDARD_AUTHORIZER && values.boolean("allow.everyone.if.no.acl.found");
     Ok(Some(Authorizer { super_users, allow_everyone_if_no_acl_found }))
 }
 
@@ -92,6 +94,9 @@ mod tests {
         assert!(refused.message.contains("plug-in"), "{refused}");
         let replaced = read(&[(AUTHORIZER, "com.example.Rules"), (SUPER_USERS, "User:admin;User:ANONYMOUS")]);
         assert_eq!(replaced.unwrap().unwrap().super_users.len(), 2);
+        let open = ("allow.everyone.if.no.acl.found", "true");
+        let replaced = read(&[(AUTHORIZER, "com.example.Rules"), (SUPER_USERS, "User:ANONYMOUS"), open]);
+        assert!(!replaced.unwrap().unwrap().allow_everyone_if_no_acl_found);
         assert!(read(&[standard, (SUPER_USERS, "alice")]).is_err());
     }
 

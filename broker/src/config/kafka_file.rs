@@ -5,6 +5,7 @@ use cluster::setting::Standing;
 
 use super::broker_settings::{self, REPLICATION_FACTORS};
 use super::file::Entry;
+use super::listeners;
 use super::values::{Problem, Values, Wrong, names, nearest};
 
 /// What was found in a file.
@@ -44,12 +45,11 @@ const REPLACED: &[(&str, &str)] = &[
     ("advertised.port", "advertised.listeners"),
 ];
 
-/// What the names of settings for connections with SSL or SASL begin with.
-const SECURE: &[&str] =
-    &["sasl.", "security.providers", "principal.builder.", "delegation.token.", "connections.max.reauth."];
+/// Plug-ins that say who a client is, for all listeners or for one. Without them others would come in, or under other names.
+const OF_IDENTITY: &[&str] =
+    &["principal.builder.class", "sasl.oauthbearer.jwt.validator.class", "ssl.engine.factory.class"];
 
 const QUOTED: &str = "quotation marks belong to the value in this format: take them away";
-const NO_SECURE_LISTENER: &str = "no listener with SSL or SASL is opened";
 const NO_ZOOKEEPER: &str = "metadata is kept in Kafka's metadata log, not in ZooKeeper";
 
 impl Findings {
@@ -100,10 +100,14 @@ impl Findings {
             let problem = Problem { origin: entry.name_at, message };
             return self.held.push(Held { unless_given: setting, problem });
         }
-        match SECURE.iter().any(|prefix| name.starts_with(prefix)) {
-            true => self.has_no_effect(name, NO_SECURE_LISTENER),
-            false => self.not_yet.push(entry.name),
+        // Those of Kafka's own do what is done here.
+        let is_plug_in = !entry.text.trim().starts_with("org.apache.kafka.");
+        if let Some(setting) = OF_IDENTITY.iter().find(|setting| is_plug_in && name.ends_with(**setting)) {
+            let message = format!("`{name}`: {NO_POLICY}; to start all the same, take it out");
+            self.held
+                .push(Held { unless_given: setting, problem: Problem { origin: entry.name_at, message } });
         }
+        self.not_yet.push(entry.name);
     }
 
     fn unknown(&mut self, entry: Entry) {
@@ -117,8 +121,6 @@ impl Findings {
         }
         if name.starts_with("zookeeper.") {
             self.has_no_effect(name, NO_ZOOKEEPER);
-        } else if SECURE.iter().any(|prefix| name.starts_with(prefix)) {
-            self.has_no_effect(name, NO_SECURE_LISTENER);
         } else {
             let replaced = REPLACED.iter().find(|(old, _)| *old == name);
             let hint = replaced.map(|(_, new)| format!("`{new}` took its place"));
@@ -130,6 +132,7 @@ impl Findings {
     /// What still stands against a start once all layers have been read.
     pub(super) fn refusals(&mut self, values: &Values) -> Vec<Problem> {
         let held = std::mem::take(&mut self.held).into_iter();
+        let held = held.filter(|held| !OF_IDENTITY.contains(&held.unless_given) || asks_who_comes(values));
         held.filter(|held| values.given(held.unless_given).is_none()).map(|held| held.problem).collect()
     }
 
@@ -150,6 +153,15 @@ impl Findings {
         let said = lines.into_iter().filter(|(_, names)| !names.is_empty());
         said.map(|(what, names)| format!("{}: {what}: {}", self.path, names.join(", "))).collect()
     }
+}
+
+/// Whether any listener has TLS or logins.
+fn asks_who_comes(values: &Values) -> bool {
+    let protocols = listeners::protocols(values).unwrap_or_default();
+    values.list("listeners").unwrap_or_default().iter().any(|listener| {
+        let name = listener.split(':').next().unwrap_or_default().to_uppercase();
+        protocols.get(&name).is_some_and(|it| it.is_encrypted() || it.wants_login())
+    })
 }
 
 /// To Kafka's brokers of any time, or to this one.

@@ -69,7 +69,10 @@ and nothing in it is quoted. This broker's own settings may stand there, too.
 
 - What has no meaning here, is not supported yet, or is no setting of a broker, is passed over and told at the start.
 - What protects something is not: with a plug-in as authorizer, a policy or tiered storage the broker does not start until that is
-  taken back on the command line. Kafka's own authorizer is built in. Listeners with SSL or SASL stay closed; if there are no others, the start is refused.
+  taken back on the command line. Kafka's own authorizer is built in.
+- Listeners with TLS or SASL keep their settings: see [security.md](security.md). One that cannot be served (no key, a JKS store, a
+  plug-in that checks passwords) stays closed, or refuses the start if it has no other beside it. A plug-in that names principals,
+  checks tokens or makes TLS engines refuses the start.
 - A node that is one of several, or whose metadata is in ZooKeeper, cannot be taken over. Migrate to KRaft first.
 - Every topic gets one replica, whatever the file's replication factors say: this node is alone.
 "#;

@@ -173,8 +173,13 @@ pub(crate) struct OauthBearer {
 const SERVICE: &str = "sasl.kerberos.service.name";
 const LOCAL_RULES: &str = "sasl.kerberos.principal.to.local.rules";
 const HANDLER: &str = "sasl.server.callback.handler.class";
-/// Kafka's own, which has to be asked for there.
-const VALIDATOR: &str = ".OAuthBearerValidatorCallbackHandler";
+/// Kafka's own, which do what is done here.
+const HANDLERS: &[&str] = &[
+    ".OAuthBearerValidatorCallbackHandler",
+    ".PlainServerCallbackHandler",
+    ".ScramServerCallbackHandler",
+    ".SaslServerCallbackHandler",
+];
 const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
 const ANY_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
 const ENABLED: &str = "sasl.enabled.mechanisms";
@@ -222,6 +227,7 @@ fn of(own: &Values) -> Result<Sasl, (&'static str, String)> {
         let unknown = || (ENABLED, format!("`{name}` is not supported; set `{ENABLED}` to others"));
         let mechanism = Mechanism::from_name(&name).ok_or_else(unknown)?;
         let values = own.narrowed_to(&name);
+        refuse_plug_in(&values)?;
         if mechanism == Mechanism::Plain {
             sasl.users = users(&values)?;
         }
@@ -241,6 +247,16 @@ fn of(own: &Values) -> Result<Sasl, (&'static str, String)> {
         return Err((ENABLED, format!("nobody can log in: `{ENABLED}` is empty")));
     }
     Ok(sasl)
+}
+
+/// Whom a plug-in would have kept out, nobody knows here.
+fn refuse_plug_in(values: &Values) -> Result<(), (&'static str, String)> {
+    let is_built_in =
+        |name: &str| name.starts_with("org.apache.kafka.") && HANDLERS.iter().any(|it| name.ends_with(it));
+    match values.text(HANDLER).filter(|name| !name.is_empty() && !is_built_in(name)) {
+        Some(handler) => Err((HANDLER, format!("`{HANDLER}`: there is no {handler}; leave it out"))),
+        None => Ok(()),
+    }
 }
 
 impl Gssapi {
@@ -269,10 +285,6 @@ impl Gssapi {
 
 impl OauthBearer {
     fn of(values: &Values) -> Result<Self, (&'static str, String)> {
-        let handler = values.text(HANDLER).filter(|name| !name.is_empty() && !name.ends_with(VALIDATOR));
-        if let Some(handler) = handler {
-            return Err((HANDLER, format!("`{HANDLER}`: there is no {handler}; leave it out")));
-        }
         let needed = |name: &'static str, why: &str| {
             let missing = || (name, format!("OAUTHBEARER needs `{name}`: {why}"));
             values.text(name).filter(|text| !text.is_empty()).ok_or_else(missing)

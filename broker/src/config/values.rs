@@ -261,6 +261,15 @@ impl Values {
     }
 }
 
+/// `NAME=VALUE` as a message may have it. It goes by words, since what is wrong may be the name.
+pub(super) fn without_secret(setting: &str) -> &str {
+    let name = setting.split(['=', ':', ' ']).find(|part| !part.is_empty()).unwrap_or_default();
+    let may_be_secret = ["ssl", "sasl", "jaas", "pass", "secret", "token"]
+        .iter()
+        .any(|word| name.to_lowercase().contains(word));
+    if may_be_secret { name } else { setting }
+}
+
 /// The name of a setting as an environment variable.
 pub(crate) fn variable(name: &str) -> String {
     format!("MILLSTREAM_{}", name.replace('.', "_").to_uppercase())

@@ -17,6 +17,7 @@ struct Section<'a> {
 
 const BEGIN: &str = "-----BEGIN ";
 const DASHES: &str = "-----";
+const LABEL_BYTES_MAX: usize = 40;
 
 /// The first private key. `password`: if it is encrypted.
 pub(crate) fn private_key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, String> {
@@ -48,7 +49,9 @@ fn sections(text: &str) -> Result<Vec<Section<'_>>, String> {
     let mut rest = text;
     while let Some(at) = rest.find(BEGIN) {
         rest = &rest[at + BEGIN.len()..];
-        let (label, behind) = rest.split_once(DASHES).ok_or("a BEGIN line has no end")?;
+        // Messages name the label. Where its dashes are missing, that would be the key.
+        let begun = rest.split_once(DASHES).filter(|(label, _)| label.len() <= LABEL_BYTES_MAX);
+        let (label, behind) = begun.ok_or("a BEGIN line has no end")?;
         let end = format!("-----END {label}-----");
         let (body, behind) = behind.split_once(&*end).ok_or_else(|| format!("`{end}` is missing"))?;
         rest = behind;
