@@ -26,11 +26,13 @@ use crate::transport::key::Key;
 
 mod accepted;
 mod encrypted;
+mod limited;
 mod login;
 mod prometheus;
 pub(crate) mod systemd;
 
 use encrypted::Encrypted;
+use limited::Limited;
 use login::Peer;
 
 /// A core that does not answer within this is stuck.
@@ -77,7 +79,11 @@ pub(crate) fn start(config: &Config, handle: Handle) -> io::Result<Control> {
         if let Some(patience) = patience {
             runtime.spawn(systemd::show_life(handle.clone(), patience));
         }
-        runtime.block_on(serve(listener, encryption, wants_login, handle, stopped));
+        if let Some(listener) = listener {
+            runtime.spawn(serve(Limited::new(listener), encryption, wants_login, handle));
+        }
+        // No request is waited for: the cores have ended, and anybody can leave one unfinished.
+        let _ = runtime.block_on(stopped);
         runtime.shutdown_timeout(Duration::from_millis(100));
     });
     let thread = thread.map_err(no_thread)?;
@@ -91,18 +97,7 @@ async fn listen(wanted: &HttpListener) -> io::Result<TcpListener> {
         .map_err(|error| io::Error::new(error.kind(), format!("cannot serve HTTP on {wanted}: {error}")))
 }
 
-/// Until told to stop.
-async fn serve(
-    listener: Option<TcpListener>,
-    encryption: Option<(Key, Values)>,
-    wants_login: bool,
-    handle: Handle,
-    stopped: oneshot::Receiver<()>,
-) {
-    let stopped = async {
-        let _ = stopped.await;
-    };
-    let Some(listener) = listener else { return stopped.await };
+async fn serve(listener: Limited, encryption: Option<(Key, Values)>, wants_login: bool, handle: Handle) {
     let metrics = if wants_login { get(metrics_of_users) } else { get(metrics) };
     let routes = Router::new()
         .route("/metrics", metrics)
@@ -111,9 +106,9 @@ async fn serve(
         .with_state(handle)
         .into_make_service_with_connect_info::<Peer>();
     let served = match encryption {
-        None => axum::serve(listener, routes).with_graceful_shutdown(stopped).await,
+        None => axum::serve(listener, routes).await,
         Some((key, values)) => match Encrypted::new(listener, key, values) {
-            Ok(listener) => axum::serve(listener, routes).with_graceful_shutdown(stopped).await,
+            Ok(listener) => axum::serve(listener, routes).await,
             Err(error) => Err(error),
         },
     };

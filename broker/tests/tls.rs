@@ -18,6 +18,8 @@ mod commands;
 mod crowd;
 #[path = "server/healthy.rs"]
 mod healthy;
+#[path = "tls/http.rs"]
+mod http;
 #[path = "server/process.rs"]
 mod process;
 #[path = "tls/renewal.rs"]

@@ -2,16 +2,15 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::serve::Listener;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::{interval, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+use super::limited::{Admitted, Limited};
 use crate::config::values::Values;
 use crate::shard::keys::ssl_settings;
 use crate::transport::key::Key;
@@ -24,10 +23,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// Connections that have their keys and are not taken yet.
 const SHAKEN_MAX: usize = 16;
 
-/// Handshakes at a time: each has a descriptor, which logs need, too. Who comes next waits in the kernel.
-const SHAKING_MAX: usize = 100;
-
-type Shaken = (TlsStream<TcpStream>, SocketAddr);
+type Shaken = (TlsStream<Admitted>, SocketAddr);
 
 pub(super) struct Encrypted {
     shaken: mpsc::Receiver<Shaken>,
@@ -40,7 +36,7 @@ pub(super) fn key(values: &Values) -> Result<Key, StoreError> {
 }
 
 impl Encrypted {
-    pub(super) fn new(listener: TcpListener, key: Key, values: Values) -> io::Result<Self> {
+    pub(super) fn new(listener: Limited, key: Key, values: Values) -> io::Result<Self> {
         let address = listener.local_addr()?;
         let (say, shaken) = mpsc::channel(SHAKEN_MAX);
         tokio::spawn(accept(listener, key, values, say));
@@ -49,7 +45,7 @@ impl Encrypted {
 }
 
 impl Listener for Encrypted {
-    type Io = TlsStream<TcpStream>;
+    type Io = TlsStream<Admitted>;
     type Addr = SocketAddr;
 
     async fn accept(&mut self) -> Shaken {
@@ -61,25 +57,19 @@ impl Listener for Encrypted {
     }
 }
 
-async fn accept(listener: TcpListener, mut key: Key, values: Values, say: mpsc::Sender<Shaken>) {
-    let (mut looking, shaking) = (interval(LOOK_EVERY), Arc::new(Semaphore::new(SHAKING_MAX)));
+async fn accept(mut listener: Limited, mut key: Key, values: Values, say: mpsc::Sender<Shaken>) {
+    let mut looking = interval(LOOK_EVERY);
     loop {
         tokio::select! {
-            accepted = listener.accept() => match accepted {
-                Ok((stream, peer)) => {
-                    let turn = shaking.clone().acquire_owned().await;
-                    let (acceptor, say) = (TlsAcceptor::from(key.side.clone()), say.clone());
-                    tokio::spawn(async move {
-                        let _turn = turn;
-                        match timeout(HANDSHAKE_MAX, acceptor.accept(stream)).await {
-                            Ok(Ok(stream)) => _ = say.send((stream, peer)).await,
-                            Ok(Err(error)) => tracing::info!(%peer, %error, "no TLS with this client of HTTP"),
-                            Err(_) => {}
-                        }
-                    });
-                }
-                // Out of descriptors, most likely.
-                Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
+            (stream, peer) = listener.accept() => {
+                let (acceptor, say) = (TlsAcceptor::from(key.side.clone()), say.clone());
+                tokio::spawn(async move {
+                    match timeout(HANDSHAKE_MAX, acceptor.accept(stream)).await {
+                        Ok(Ok(stream)) => _ = say.send((stream, peer)).await,
+                        Ok(Err(error)) => tracing::info!(%peer, %error, "no TLS with this client of HTTP"),
+                        Err(_) => {}
+                    }
+                });
             },
             _ = looking.tick() => match ssl_settings(&values, LISTENER).and_then(|settings| key.renew(settings)) {
                 Ok(false) => {}

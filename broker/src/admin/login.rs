@@ -11,10 +11,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cluster::access::{Asker, Operation, Principal, Resource};
 use reactor::Handle;
-use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
 use super::encrypted::Encrypted;
+use super::limited::Limited;
 use crate::security::scram::{Credential, Hash};
 use crate::shard::here;
 
@@ -22,8 +22,8 @@ use crate::shard::here;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Peer(SocketAddr);
 
-impl Connected<IncomingStream<'_, TcpListener>> for Peer {
-    fn connect_info(stream: IncomingStream<'_, TcpListener>) -> Self {
+impl Connected<IncomingStream<'_, Limited>> for Peer {
+    fn connect_info(stream: IncomingStream<'_, Limited>) -> Self {
         Self(*stream.remote_addr())
     }
 }
@@ -42,7 +42,7 @@ const REFUSED_AFTER: Duration = Duration::from_millis(100);
 /// Lets a request pass, or says why not.
 pub(super) async fn check(handle: &Handle, asked: &HeaderMap, peer: Peer) -> Result<(), Response> {
     let Some((user, password)) = said(asked) else { return Err(unknown()) };
-    let Ok(_turn) = TURN.acquire().await else { return Err(unknown()) };
+    let Ok(turn) = TURN.acquire().await else { return Err(unknown()) };
     let name = user.clone();
     let known = super::ask(handle, [0].into_iter(), move || {
         let name = &name;
@@ -58,6 +58,8 @@ pub(super) async fn check(handle: &Handle, asked: &HeaderMap, peer: Peer) -> Res
     let known = known.await.pop().flatten();
     let Some(known) = known else { return Err(StatusCode::SERVICE_UNAVAILABLE.into_response()) };
     let is_right = tokio::task::spawn_blocking(move || {
+        // It ends with the work: not sooner if the client leaves, and not later if it is refused.
+        let _turn = turn;
         let fits = |(hash, credential, is_known): &(Hash, Credential, bool)| {
             credential.is_of(*hash, &password) && *is_known
         };

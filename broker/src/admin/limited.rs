@@ -1,0 +1,92 @@
+//! HTTP has only so many connections: each is a descriptor, which logs need, too. The oldest makes room, so that who sits on
+//! connections keeps no health check out.
+
+use std::collections::VecDeque;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use axum::serve::Listener;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::oneshot;
+
+const CONNECTIONS_MAX: usize = 64;
+
+pub(super) struct Limited {
+    listener: TcpListener,
+    /// The oldest first. To drop one ends its connection.
+    open: VecDeque<oneshot::Receiver<()>>,
+}
+
+pub(super) struct Admitted {
+    stream: TcpStream,
+    place: oneshot::Sender<()>,
+}
+
+impl Limited {
+    pub(super) fn new(listener: TcpListener) -> Self {
+        Self { listener, open: VecDeque::new() }
+    }
+}
+
+impl Listener for Limited {
+    type Io = Admitted;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (Admitted, SocketAddr) {
+        // Who had to make room leaves before the next one comes.
+        tokio::task::yield_now().await;
+        let (stream, peer) = Listener::accept(&mut self.listener).await;
+        self.open.retain_mut(|place| place.try_recv() == Err(oneshot::error::TryRecvError::Empty));
+        if self.open.len() >= CONNECTIONS_MAX {
+            self.open.pop_front();
+        }
+        let (place, kept) = oneshot::channel();
+        self.open.push_back(kept);
+        (Admitted { stream, place }, peer)
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.listener.local_addr()
+    }
+}
+
+impl Admitted {
+    /// As long as it has its place.
+    fn stream(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
+        match self.place.poll_closed(context) {
+            Poll::Ready(()) => Err(io::ErrorKind::ConnectionAborted.into()),
+            Poll::Pending => Ok(Pin::new(&mut self.stream)),
+        }
+    }
+}
+
+impl AsyncRead for Admitted {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.stream(context)?.poll_read(context, into)
+    }
+}
+
+impl AsyncWrite for Admitted {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.stream(context)?.poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.stream(context)?.poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.stream(context)?.poll_shutdown(context)
+    }
+}
