@@ -21,7 +21,6 @@ pub(super) struct Findings {
 
 /// Batches before it are those of Kafka before 0.11.
 const FORMAT: u8 = 2;
-const TRANSACTIONS: &str = "__transaction_state";
 
 /// Reads the metadata on the way.
 pub(super) fn find(dirs: &[Directory]) -> (Option<Metadata>, Findings) {
@@ -208,19 +207,13 @@ impl Findings {
             ),
             (
                 security.scram.len(),
-                "SCRAM logins are kept, and cannot be used without listeners with SASL, which there are not yet",
+                "SCRAM logins hold on listeners with SASL whose `sasl.enabled.mechanisms` name them",
             ),
-            (security.tokens.len(), "delegation tokens are kept, and cannot be used"),
+            (security.tokens.len(), "delegation tokens hold if `delegation.token.secret.key` stays the same"),
         ] {
             if count > 0 {
                 self.notes.push(format!("{what}: {count}"));
             }
-        }
-        if image.topics.by_name(TRANSACTIONS).is_some() {
-            self.notes.push(
-                "transactions are not supported yet: producers with a transactional.id are refused"
-                    .to_owned(),
-            );
         }
     }
 }
