@@ -1,4 +1,4 @@
-//! The broker and its command line, for two callers: the binary, and the simulator, which is its own machine.
+//! The broker and its command line, for three callers: the binary, the simulator, which is its own machine, and the fuzzer.
 
 mod admin;
 mod api;
@@ -9,6 +9,8 @@ mod coordinator;
 mod loggers;
 mod metrics;
 mod net;
+#[doc(hidden)]
+pub mod parsers;
 mod partition;
 mod patience;
 mod peer;

@@ -2,7 +2,7 @@
 
 mod der;
 pub(crate) mod key;
-mod pem;
+pub(crate) mod pem;
 pub(crate) mod settings;
 pub(crate) mod sides;
 pub(crate) mod stores;

@@ -14,7 +14,7 @@ mod source;
 /// Inside broker/src, from the top: a layer uses the layers below it, never one above. Modules of one row may use
 /// each other as long as no two of them do so in a circle.
 const LAYERS: &[&[&str]] = &[
-    &["main", "lib", "cli", "server"],
+    &["main", "lib", "cli", "server", "parsers"],
     &["net", "admin"],
     &["api"],
     &["shard"],

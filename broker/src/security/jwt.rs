@@ -127,8 +127,8 @@ const UNCOMPRESSED: u8 = 4;
 
 /// Whom a token speaks for, and until when.
 #[derive(Debug, PartialEq)]
-pub(super) struct Bearer {
-    pub(super) user: String,
+pub(crate) struct Bearer {
+    pub(crate) user: String,
     pub(super) until_ms: i64,
 }
 
@@ -153,7 +153,7 @@ pub(crate) enum Unfit {
     Nobody,
 }
 
-pub(super) fn judge(token: &str, keys: &Jwks, rules: &OauthBearer, now_ms: i64) -> Result<Bearer, Unfit> {
+pub(crate) fn judge(token: &str, keys: &Jwks, rules: &OauthBearer, now_ms: i64) -> Result<Bearer, Unfit> {
     let claims = keys.verified(token)?;
     let ms = |name: &str| claims.get(name).and_then(Value::as_f64).map(|seconds| (seconds * 1000.0) as i64);
     let until_ms = ms("exp").filter(|until_ms| now_ms - rules.clock_skew_ms < *until_ms);

@@ -1,0 +1,15 @@
+#!/usr/bin/env bash
+# Searches with each target, beginning at its seeds.   run.sh [SECONDS]     What breaks one is left in artifacts/.
+# The parsers are safe Rust, so there is no sanitizer, and the stable compiler will do.
+set -euo pipefail
+cd "$(dirname "$0")"
+host=$(rustc --print host-tuple)
+counters=(-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-{level=4,inline-8bit-counters,pc-table,trace-compares})
+# The versions that the broker is built with.
+cp ../../Cargo.lock .
+RUSTFLAGS="${counters[*]}" cargo build --target "$host" --target-dir target
+for seeds in seeds/*; do
+  name=${seeds#seeds/}
+  mkdir -p artifacts "target/corpus/$name"
+  "target/$host/debug/$name" -max_total_time="${1:-60}" -artifact_prefix="artifacts/$name-" "target/corpus/$name" "$seeds"
+done

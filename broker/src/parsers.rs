@@ -1,0 +1,82 @@
+//! Any bytes for the parsers of logins, keys and rules: `broker/fuzz` searches with these, and `tests/parsers.rs` changes its seeds
+//! at random. Each panics if a promise is broken, and says whether the bytes made sense.
+
+use cluster::access::{CertificateNames, KerberosNames, Network};
+use cluster::metadata::Security;
+
+use crate::config::client_properties;
+use crate::config::jaas::JaasEntry;
+use crate::config::sasl::{Mechanism, OauthBearer, Sasl};
+use crate::security::exchange::{Exchange, Known, Step};
+use crate::security::jwt::{self, Jwks};
+use crate::security::scram::{self, Hash};
+use crate::transport::settings::Secret;
+use crate::transport::{pem, subject};
+
+/// Messages of a login, one a line, for each mechanism of a broker that knows nobody, and for a client.
+pub fn login(bytes: &[u8]) -> bool {
+    let messages = || bytes.split(|byte| *byte == b'\n');
+    let (mut sasl, security) = (Sasl::default(), Security::default());
+    sasl.oauthbearer = Some(OauthBearer::default());
+    let known = Known {
+        sasl: &sasl,
+        security: &security,
+        token: &|_, _| None,
+        jwks: None,
+        unfit: &|_| {},
+        now_ms: 0,
+        nonce: "s",
+    };
+    let mut is_answered = false;
+    for mechanism in [Mechanism::Plain, Mechanism::ScramSha256, Mechanism::OauthBearer] {
+        let mut exchange = Exchange::new(mechanism);
+        for step in messages().map_while(|message| exchange.step(message, &known).ok()) {
+            assert!(matches!(step, Step::GoesOn(_)), "somebody is in by {mechanism:?}");
+            is_answered = true;
+        }
+    }
+    let mut client = scram::Client::new(Hash::Sha256, "u", Secret::default(), false, "c".to_owned());
+    for next in messages().map_while(|message| client.step(message).ok()) {
+        assert!(next.is_some(), "a server is believed that does not know the password");
+    }
+    is_answered
+}
+
+/// A token on the first line, then the keys of its identity provider.
+pub fn token(bytes: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(bytes);
+    let Some((token, keys)) = text.split_once('\n') else { return false };
+    let Ok(keys) = Jwks::parse(keys.as_bytes()) else { return false };
+    let (issuer, user_claim) = ("https://issuer.example".to_owned(), "sub".to_owned());
+    let rules = OauthBearer { issuer, user_claim, ..OauthBearer::default() };
+    let Ok(bearer) = jwt::judge(token, &keys, &rules, 1_500_000) else { return false };
+    assert_eq!(bearer.user, "alice", "nobody else's token was signed");
+    true
+}
+
+/// PEM, or a certificate as a client shows it.
+pub fn keys(bytes: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(bytes);
+    if let Err(why) = pem::private_key(&text, None) {
+        assert!(why.len() < 150, "a message has room for a key: {why}");
+    }
+    let certificates = pem::certificates(&text).unwrap_or_else(|_| vec![bytes.to_vec().into()]);
+    certificates.iter().all(|certificate| subject(certificate).is_ok())
+}
+
+/// A setting on the first line: JAAS, rules for names, or a network. Then a name for those rules.
+pub fn rules(bytes: &[u8]) -> bool {
+    let _ = client_properties::read("client.properties", bytes);
+    let text = String::from_utf8_lossy(bytes);
+    let (setting, name) = text.split_once('\n').unwrap_or((&text, ""));
+    let are_read = [
+        JaasEntry::parse(setting).is_ok(),
+        Network::parse(setting).is_ok(),
+        CertificateNames::parse(setting).is_ok_and(|names| names.user(name).is_some()),
+        // Its own pattern takes a millisecond to build.
+        setting.starts_with("RULE:[")
+            && KerberosNames::parse(&[setting.to_owned()], "HERE")
+                .is_ok_and(|names| names.user(name).is_ok()),
+    ];
+    are_read.contains(&true)
+}
