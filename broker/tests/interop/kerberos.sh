@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Logins by Kerberos: a key distribution centre of our own, a broker whose second listener asks for tickets, and kcat.   kerberos.sh
+# Logins by Kerberos: a key distribution centre of our own, a broker whose second listener asks for tickets, kcat and Java's client.   kerberos.sh
 # Needs MILLSTREAM_BIN, krb5kdc, kadmin.local, kinit, and kcat with libsasl2's module for GSSAPI.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
@@ -60,6 +60,10 @@ broker() {
 metadata() { timeout 15 kcat -L -b "localhost:$asking" -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=GSSAPI -X sasl.kerberos.service.name=kafka -X sasl.kerberos.kinit.cmd=true > "$scratch/out" 2>&1; }
 with_a_ticket() { kinit -k -t "$scratch/alice.keytab" alice && metadata && grep -q '^ 1 brokers:' "$scratch/out"; }
 without() { kdestroy && ! metadata; }
+by_java() {
+  WAY=GSSAPI SECURITY=SASL_PLAINTEXT MECHANISM=GSSAPI LOGIN_NAME=alice KEYTAB=$scratch/alice.keytab \
+    timeout 90 java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$("$here/kafka.sh" classes Interop)" Interop "localhost:$asking"
+}
 known() { grep -q 'logged in.*GSSAPI.*User:alice' "$scratch/broker/server.log"; }
 
 check "a centre has keys for all" centre
@@ -70,5 +74,6 @@ pid=$(broker kafka-localhost) || exit 1
 pids+=("$pid")
 check "who has a ticket is in" with_a_ticket
 check "the broker knows who that is" known
+check "Java's client writes and reads" by_java
 check "who has none is out" without
 exit $((failed > 0))

@@ -93,7 +93,7 @@ has_class() { has_java && { "$here/kafka.sh" classes "$1" > "$scratch/javac" 2>&
 needs() {
   case $1 in
     kcat) has_kcat ;;
-    kerberos) has_kerberos ;;
+    kerberos) has_kerberos && has_class Interop ;;
     groups-kcat) has_kcat && has_java ;;
     confluent | kafka-python | aiokafka | groups-confluent | groups-kafka-python | groups-aiokafka) has_python ;;
     kafkajs) has_node ;;
@@ -110,7 +110,7 @@ needs() {
     connect | telemetry) has_java && has_python ;;
     kill-nine | chaos | machine) has_python ;;
     swap | cluster) has_python && has_java ;;
-    secure) has_kcat && has_python && has_node && has_go && has_java ;;
+    secure) has_kcat && has_python && has_node && has_go && has_class Interop ;;
   esac
 }
 
@@ -238,40 +238,57 @@ machine() {
     exec timeout -k 5 "${SUITE_SECONDS:-300}" "${apart[@]}" "$cache/python/bin/python" "$here/machine.py" "$scratch/machine" "$("$here/free_port.sh")" "$here/broker.sh" start
 }
 
-# Everybody has to log in, each client in another way, and then does all that it does elsewhere.
+# A second authority, and certificates of alice from it: one that holds, one that has expired, one for servers only.
+certify() {
+  local new=(-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes) kind name days use
+  openssl req -x509 "${new[@]}" -subj /CN=second -keyout second.key -out second.pem && cat ca.pem second.pem > trusted.pem || return 1
+  for kind in 'current 1 client' 'expired -1 client' 'serving 1 server'; do
+    read -r name days use <<< "$kind"
+    openssl req "${new[@]}" -subj /CN=alice -keyout "$name.pem" -out request &&
+      openssl x509 -req -in request -CA second.pem -CAkey second.key -days "$days" -extfile <(echo "extendedKeyUsage=${use}Auth") >> "$name.pem" || return 1
+  done
+}
+
+# Each client comes in each way. It runs in a shell of its own, whose end is that of broker and identity provider.
 secure() {
-  local folder=$scratch/secure keys port tls plain pid= status=0 listeners controller= client protocol mechanism at
-  local users='org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="secret" user_eve="secret";'
-  keys=$(cd "$here/../fixtures/tls" && pwd)
-  port=$("$here/free_port.sh") tls=$("$here/free_port.sh") plain=$("$here/free_port.sh")
-  listeners=PLAINTEXT://127.0.0.1:$port,SSL://127.0.0.1:$tls,SASL_SSL://127.0.0.1:$((tls + 1)),SASL_PLAINTEXT://127.0.0.1:$plain
+  local keys=$scratch/keys port tls plain provider status=0 listeners controller= client way token
+  local classes=org.apache.kafka.common.security bearer=listener.name.sasl_ssl.oauthbearer.sasl
+  port=$("$here/free_port.sh") tls=$("$here/free_port.sh") plain=$("$here/free_port.sh") provider=http://127.0.0.1:$("$here/free_port.sh")
+  cp -r "$here/../fixtures/tls" "$keys" && (cd "$keys" && certify) || return 1
+  pid=
+  read -r token < <(exec node "$here/node/issuer.js" "${provider##*:}") || return 1
+  trap "kill $!; stop" EXIT
+  listeners=PLAINTEXT://127.0.0.1:$port,SSL://127.0.0.1:$tls,SASL_SSL://127.0.0.1:$((tls + 1)),SASL_PLAINTEXT://127.0.0.1:$plain,ANYBODY://127.0.0.1:$((plain + 1))
   [ -n "${MILLSTREAM_BIN:-}" ] || controller=,CONTROLLER://127.0.0.1:$((port + 1))
-  pid=$(start "$folder" "$port" "listeners=$listeners$controller" "advertised.listeners=$listeners$controller" \
-    listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_SSL:SASL_SSL,SASL_PLAINTEXT:SASL_PLAINTEXT \
-    ssl.keystore.type=PEM "ssl.keystore.location=$keys/server.pem" ssl.truststore.type=PEM "ssl.truststore.location=$keys/ca.pem" \
-    ssl.client.auth=requested 'ssl.principal.mapping.rules=RULE:^.*CN=([a-z]*).*$/$1/' sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512 \
-    {listener.name.sasl_ssl,listener.name.sasl_plaintext}.plain.sasl.jaas.config="$users" \
+  pid=$(JDK_JAVA_OPTIONS=-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=$provider/keys start "$scratch/secure" "$port" {,advertised.}"listeners=$listeners$controller" \
+    listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,ANYBODY:SSL,SASL_SSL:SASL_SSL,SASL_PLAINTEXT:SASL_PLAINTEXT \
+    ssl.keystore.type=PEM "ssl.keystore.location=$keys/server.pem" ssl.truststore.type=PEM "ssl.truststore.location=$keys/trusted.pem" \
+    ssl.client.auth=required listener.name.anybody.ssl.client.auth=none 'ssl.principal.mapping.rules=RULE:^.*CN=([a-z]*).*$/$1/' \
+    sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512 listener.name.sasl_ssl.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER \
+    listener.name.sasl_{ssl,plaintext}.plain.sasl.jaas.config="$classes.plain.PlainLoginModule required user_alice=\"secret\" user_eve=\"secret\";" \
+    listener.name.sasl_{ssl,plaintext}.scram-sha-{256,512}.sasl.jaas.config="$classes.scram.ScramLoginModule required;" \
+    "$bearer.jaas.config=$classes.oauthbearer.OAuthBearerLoginModule required;" "$bearer.server.callback.handler.class=$classes.oauthbearer.OAuthBearerValidatorCallbackHandler" \
+    sasl.oauthbearer.{jwks.endpoint.url="$provider/keys",expected.issuer=interop,expected.audience=kafka} \
     authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer 'super.users=User:ANONYMOUS;User:alice') || return 1
   # Kafka takes one password of a user at a time.
-  while read -r client mechanism; do
+  while read -r client way; do
     "$here/kafka.sh" tool org.apache.kafka.tools.ConfigCommand --bootstrap-server "127.0.0.1:$port" --alter --entity-type users --entity-name "$client" \
-      --add-config "$mechanism=[password=secret]" > /dev/null < /dev/null || return 1
+      --add-config "$way=[password=secret]" > /dev/null < /dev/null || return 1
   done <<< $'alice SCRAM-SHA-256\nalice SCRAM-SHA-512\neve SCRAM-SHA-512'
+  export LOGIN_NAME=alice PASSWORD=secret CA=$keys/ca.pem TOKEN=$token TOKEN_URL=$provider/token
   limited "$here/secure.sh" "$tls" "$((tls + 1))" "$plain" "$keys" || status=1
-  while read -r client protocol mechanism at; do
-    SECURITY=$protocol MECHANISM=$mechanism LOGIN_NAME=alice PASSWORD=secret CA=$keys/ca.pem CERTIFICATE=$([ $protocol != SSL ] || echo "$keys/alice.pem") \
-      BOOTSTRAP=127.0.0.1:$at run "$client" < /dev/null || status=1
-  done <<CLIENTS
-confluent SASL_SSL SCRAM-SHA-256 $((tls + 1))
-kafka-python SASL_SSL PLAIN $((tls + 1))
-aiokafka SASL_PLAINTEXT SCRAM-SHA-512 $plain
-kafkajs SASL_SSL SCRAM-SHA-512 $((tls + 1))
-franz-go SASL_SSL SCRAM-SHA-256 $((tls + 1))
-java SSL - $tls
-CLIENTS
-  stop
+  for client in confluent kafka-python aiokafka kafkajs franz-go java; do
+    WAY=TLS SECURITY=SSL come "$client" $((plain + 1)) || status=1
+    WAY='mutual TLS' SECURITY=SSL CERTIFICATE=$keys/alice.pem come "$client" "$tls" || status=1
+    for way in PLAIN SCRAM-SHA-256 SCRAM-SHA-512 OAUTHBEARER; do WAY=$way SECURITY=SASL_SSL MECHANISM=$way come "$client" $((tls + 1)) || status=1; done
+  done
+  # One does all that it does elsewhere.
+  SECURITY=SASL_SSL MECHANISM=SCRAM-SHA-256 come franz-go $((tls + 1)) || status=1
   return $status
 }
+
+# come CLIENT PORT
+come() { if [ "$1" = java ]; then jvm Interop "127.0.0.1:$2"; else BOOTSTRAP=127.0.0.1:$2 run "$1"; fi; }
 
 # Groups of a client: its members are started by CLIENT's command.
 groups() {

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Every way in, with a right and a wrong password, and what somebody without rights is told.   secure.sh SSL_PORT SASL_SSL_PORT SASL_PLAINTEXT_PORT KEYS
-# Of kcat, Apache Kafka's tools and, if MILLSTREAM_BIN names it, our own. Users alice, who may do everything, and eve are there.
+# Of kcat, Apache Kafka's tools and, if MILLSTREAM_BIN names it, our own. Users alice, who may do everything, and eve are there. TOKEN_URL is of node/issuer.js.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/checks.sh"
@@ -55,6 +55,36 @@ ours() {
   ! echo no | run eve produce "$topic" 2> "$scratch/out" && grep -qi authorization "$scratch/out"
 }
 
+# bearer [FAULT]
+bearer() {
+  printf '%s\n' security.protocol=SASL_SSL "ssl.truststore.location=$keys/ca.pem" sasl.mechanism=OAUTHBEARER \
+    sasl.oauthbearer.{token.endpoint.url="$TOKEN_URL?${1:-}",client.credentials.client.{id=alice,secret=secret}} > "$scratch/bearer.properties"
+  timeout 60 "$MILLSTREAM_BIN" topic list -b "127.0.0.1:$sasl_ssl" --command-config "$scratch/bearer.properties" 2>&1 | grep "$([ $# = 0 ] && echo "$topic" || echo invalid_token)"
+}
+
+# alerted WORDS INPUT PORT ARGUMENTS    OpenSSL's client hears an alert, and ends by itself
+alerted() {
+  local input
+  rm -f "$scratch/typed" && mkfifo "$scratch/typed" && exec {input}<> "$scratch/typed"
+  printf "$2" >&$input
+  timeout 20 openssl s_client -connect "127.0.0.1:$3" "${@:4}" <&$input > "$scratch/out" 2>&1
+  exec {input}<&-
+  grep -i "$1" "$scratch/out" || { tail -c 400 "$scratch/out"; return 1; }
+}
+
+# The first commands of docs/security.md, and its two files, on another port.
+from_nothing() (
+  port=$("$here/free_port.sh")
+  block() { awk -v begin='```'"$1" 'inside && /^```/ { exit } inside; $0 == begin { inside = 1 }' "$here/../../../docs/security.md" | sed "s/9093/$port/"; }
+  mkdir "$scratch/new" && ln -s "$(realpath "$MILLSTREAM_BIN")" "$scratch/new/millstream" && cd "$scratch/new" || exit 1
+  block toml > broker.toml
+  block properties | tee admin.properties | sed s/admin/alice/g > alice.properties
+  # However busy the machine is.
+  sleep() { until (: <> "/dev/tcp/localhost/$port") 2> /dev/null; do command sleep 0.1; done; }
+  export port && export -f sleep
+  PATH=$PWD:$PATH timeout 90 bash -ec "trap 'kill \$!; wait' EXIT; $(block sh)" > said && grep -x hello said
+)
+
 for mechanism in PLAIN SCRAM-SHA-256 SCRAM-SHA-512; do
   for protocol in SASL_PLAINTEXT SASL_SSL; do check "$mechanism by $protocol" round_trip $protocol $mechanism alice secret; done
   check "$mechanism with a wrong password" told 'Authentication failed' SASL_SSL $mechanism alice wrong
@@ -62,9 +92,19 @@ for mechanism in PLAIN SCRAM-SHA-256 SCRAM-SHA-512; do
 done
 check "a certificate" round_trip SSL - alice -
 check "a certificate that nobody vouches for" told 'handshake\|alert' SSL - stranger -
+check "a certificate of another trusted authority" round_trip SSL - current -
+for name in expired serving; do check "a certificate that is not valid: $name" alerted 'alert' '' "$ssl" -cert "$keys/$name.pem"; done
+check "no certificate" alerted 'alert' '' "$ssl"
+check "TLS 1.1" alerted 'alert' '' "$sasl_ssl" -tls1_1 -cipher DEFAULT@SECLEVEL=0
 check "no rights" told 'authorization failed' SASL_SSL PLAIN eve secret
 properties alice
 properties eve
 check "Apache Kafka's tools" tools
 check "our own tools, and a right" ours
+if [ -n "${MILLSTREAM_BIN:-}" ]; then
+  check "renegotiation" alerted 'no renegotiation' 'R\n' "$sasl_ssl" -tls1_2
+  check "our own tools, with a token" bearer
+  for fault in expired audience issuer unsigned forged; do check "a token that is not valid: $fault" bearer $fault; done
+  check "from nothing, as the manual has it" from_nothing
+fi
 exit "$((failed > 0))"

@@ -50,6 +50,10 @@ func main() {
 	address = os.Args[1]
 	client := open()
 	admin = kadm.NewClient(client)
+	if way := os.Getenv("WAY"); way != "" {
+		check(way, func(ctx context.Context) { everyShape(ctx, "none", kgo.NoCompression()) })
+		os.Exit(failed)
+	}
 	for _, codec := range []struct {
 		name  string
 		codec kgo.CompressionCodec

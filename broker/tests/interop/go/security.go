@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
@@ -29,6 +30,8 @@ func security() []kgo.Opt {
 	}
 	if strings.HasPrefix(protocol, "SASL") {
 		switch os.Getenv("MECHANISM") {
+		case "OAUTHBEARER":
+			options = append(options, kgo.SASL(oauth.Auth{Token: os.Getenv("TOKEN")}.AsMechanism()))
 		case "PLAIN":
 			options = append(options, kgo.SASL(plain.Auth{User: name, Pass: password}.AsMechanism()))
 		case "SCRAM-SHA-256":

@@ -30,6 +30,10 @@ public class Interop {
         address = args[0];
         prefix = "java-" + ProcessHandle.current().pid() + "-" + START % 100000 + "-";
         admin = Admin.create(security(new HashMap<>(Map.of("bootstrap.servers", address))));
+        if (System.getenv("WAY") != null) {
+            check(System.getenv("WAY"), () -> everyShape("none"));
+            System.exit(failed);
+        }
         for (String codec : CODECS) check("records of every shape, " + codec, () -> everyShape(codec));
         for (String acks : List.of("1", "0")) check("acks=" + acks, () -> acks(acks));
         check("many small batches, idempotent", Interop::manyBatches);
@@ -58,7 +62,17 @@ public class Interop {
         config.put("security.protocol", protocol);
         if (protocol.endsWith("SSL")) config.putAll(Map.of("ssl.truststore.type", "PEM", "ssl.truststore.location", said.get("CA")));
         if (!said.getOrDefault("CERTIFICATE", "").isEmpty()) config.putAll(Map.of("ssl.keystore.type", "PEM", "ssl.keystore.location", said.get("CERTIFICATE")));
-        if (protocol.startsWith("SASL")) {
+        if (mechanism.equals("OAUTHBEARER")) {
+            String classes = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLogin";
+            System.setProperty("org.apache.kafka.sasl.oauthbearer.allowed.urls", said.get("TOKEN_URL"));
+            config.putAll(Map.of("sasl.mechanism", mechanism, "sasl.jaas.config", classes + "Module required;", "sasl.login.callback.handler.class", classes + "CallbackHandler",
+                "sasl.oauthbearer.token.endpoint.url", said.get("TOKEN_URL"), "sasl.oauthbearer.client.credentials.client.id", said.get("LOGIN_NAME"),
+                "sasl.oauthbearer.client.credentials.client.secret", said.get("PASSWORD")));
+        } else if (mechanism.equals("GSSAPI")) {
+            System.setProperty("java.security.krb5.conf", said.get("KRB5_CONFIG"));
+            config.putAll(Map.of("sasl.kerberos.service.name", "kafka", "sasl.jaas.config",
+                "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab=\"%s\" principal=\"%s\";".formatted(said.get("KEYTAB"), said.get("LOGIN_NAME"))));
+        } else if (protocol.startsWith("SASL")) {
             String module = mechanism.equals("PLAIN") ? "plain.PlainLoginModule" : "scram.ScramLoginModule";
             config.putAll(Map.of("sasl.mechanism", mechanism, "sasl.jaas.config", "org.apache.kafka.common.security.%s required username=\"%s\" password=\"%s\";"
                 .formatted(module, said.get("LOGIN_NAME"), said.get("PASSWORD"))));

@@ -6,6 +6,7 @@ import sys
 import time
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
+from aiokafka.abc import AbstractTokenProvider
 from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic, RecordsToDelete
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import MessageSizeTooLargeError
@@ -14,11 +15,16 @@ import security
 from scenario import Record, Scenario
 
 
+class Tokens(AbstractTokenProvider):
+    async def token(self):
+        return security.said("TOKEN")
+
+
 class Aio:
     codecs = ("none", "gzip", "snappy", "lz4", "zstd")
 
     def __init__(self, address):
-        self.reached, self.loop = {"bootstrap_servers": address, **security.kafka_python()}, asyncio.new_event_loop()
+        self.reached, self.loop = {"bootstrap_servers": address, **security.kafka_python(Tokens())}, asyncio.new_event_loop()
 
     def fit(self, record):
         return record._replace(value=b"") if record.key is None and record.value is None else record

@@ -6,16 +6,22 @@ import time
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType, NewPartitions, NewTopic
 from kafka.errors import MessageSizeTooLargeError
+from kafka.net.sasl.oauth import AbstractTokenProvider
 
 import security
 from scenario import Record, Scenario
+
+
+class Tokens(AbstractTokenProvider):
+    def token(self):
+        return security.said("TOKEN")
 
 
 class KafkaPython:
     codecs = ("none", "gzip", "snappy", "lz4", "zstd")
 
     def __init__(self, address):
-        self.reached = {"bootstrap_servers": address, **security.kafka_python()}
+        self.reached = {"bootstrap_servers": address, **security.kafka_python(Tokens())}
         self.admin = KafkaAdminClient(**self.reached)
 
     def fit(self, record):

@@ -54,6 +54,9 @@ class Scenario:
         self.prefix = f"{label}-{os.getpid()}-{int(time.time()) % 100000}-"
 
     def run(self):
+        if way := os.environ.get("WAY"):
+            self.report.check(way, lambda: self.round_trip("none"))
+            sys.exit(self.report.failed)
         for codec in self.client.codecs:
             self.report.check(f"records of every shape, {codec}", lambda codec=codec: self.round_trip(codec))
         for acks in (1, 0):
