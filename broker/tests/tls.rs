@@ -71,7 +71,7 @@ impl Encrypted {
     /// A new connection that has had an answer, if it gets one.
     fn served(&self, client: &session::Client) -> Option<session::Stream> {
         let mut stream = session::Stream::new(session::begin(client), self.socket());
-        session::ask(&mut stream, 0).ok().map(|()| stream)
+        session::ask(&mut stream).ok().map(|()| stream)
     }
 
     fn address(&self) -> SocketAddr {

@@ -1,11 +1,12 @@
 //! Ten thousand clients with TLS. `-- --nocapture crowd` shows the figures.
 
+use std::io;
 use std::time::{Duration, Instant};
 
 use rustls::client::Resumption;
 
 use crate::healthy::Healthy;
-use crate::session::{self, Client, Stream, ask};
+use crate::session::{self, Client, Stream, hear, say};
 use crate::{Encrypted, PATIENCE, key};
 
 const CLIENTS: usize = 10_000;
@@ -37,10 +38,11 @@ fn quiet() {
     let before = broker.server.resident_bytes();
     let mut all = Vec::new();
     while all.len() < CLIENTS {
-        let some: Vec<Stream> = (0..100).map(|_| newcomer(&broker, &client)).collect();
+        let mut some: Vec<Stream> = (0..100).map(|_| newcomer(&broker, &client)).collect();
+        // Nearly the largest record that TLS has.
+        some.iter_mut().for_each(|stream| say(stream, 16_000).expect("a handshake"));
         for mut stream in some {
-            // Nearly the largest record that TLS has.
-            ask(&mut stream, 16_000).expect("an answer");
+            hear(&mut stream).expect("an answer");
             all.push(stream.sock);
         }
     }
@@ -54,14 +56,13 @@ fn at_once() {
     const IN_TIME: Duration = Duration::from_secs(25);
     let (broker, client) = start("tls-crowd");
     let (healthy, began) = (Healthy::start(broker.address()), Instant::now());
-    let all: Vec<Stream> = (0..CLIENTS).map(|_| newcomer(&broker, &client)).collect();
-    let mut late = 0;
-    for mut stream in all {
-        if let Err(error) = ask(&mut stream, 0) {
-            assert!(began.elapsed() > IN_TIME, "{error}");
-            late += 1;
-        }
-    }
+    let mut all: Vec<Stream> = (0..CLIENTS).map(|_| newcomer(&broker, &client)).collect();
+    let is_well = |step: io::Result<()>| {
+        step.inspect_err(|error| assert!(began.elapsed() > IN_TIME, "{error}")).is_ok()
+    };
+    all.retain_mut(|stream| is_well(say(stream, 0)));
+    all.retain_mut(|stream| is_well(hear(stream)));
+    let late = CLIENTS - all.len();
     let (took, waited) = (began.elapsed(), healthy.stop(PATIENCE));
     println!("{CLIENTS} handshakes at once: {took:?}, {late} too late; another client: {waited:?}");
     assert!(waited.mean < Duration::from_secs(1), "{waited:?}");

@@ -1,4 +1,5 @@
 //! Keys that change: towards other nodes, and across a restart.
+#![allow(deprecated, reason = "the provider that the broker has, too")]
 
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -62,7 +63,7 @@ fn a_file_of_the_same_size_and_date_is_read_anew_and_no_connection_is_lost() {
     let mut open = broker.served(&alice).unwrap();
     put("stranger.pem");
     until("alice stays out", || broker.served(&alice).is_none());
-    ask(&mut open, 0).unwrap();
+    ask(&mut open).unwrap();
 }
 
 #[test]

@@ -1,9 +1,11 @@
 //! TLS as a test speaks it, step by step.
+#![allow(deprecated, reason = "the provider that the broker has, too")]
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
 
+use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -29,7 +31,10 @@ pub(crate) fn roots() -> Arc<RootCertStore> {
 
 /// `shown`: the file of its own certificate.
 pub(crate) fn client(shown: Option<&str>) -> Client {
-    let builder = ClientConfig::builder().with_root_certificates(roots());
+    // As real clients begin.
+    let provider = CryptoProvider { kx_groups: vec![ring::kx_group::X25519], ..ring::default_provider() };
+    let builder = ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions();
+    let builder = builder.expect("there are ciphers").with_root_certificates(roots());
     Arc::new(match shown {
         None => builder.with_no_client_auth(),
         Some(name) => {
@@ -42,12 +47,19 @@ pub(crate) fn begin(client: &Client) -> ClientConnection {
     ClientConnection::new(client.clone(), "localhost".try_into().expect("a name")).expect("a session")
 }
 
-/// ApiVersions 0 with a client's id of some length, and its answer.
-pub(crate) fn ask(stream: &mut Stream, id_bytes: u16) -> io::Result<()> {
+pub(crate) fn ask(stream: &mut Stream) -> io::Result<()> {
+    say(stream, 0).and_then(|()| hear(stream))
+}
+
+/// ApiVersions 0, with a client's id of some length.
+pub(crate) fn say(stream: &mut Stream, id_bytes: u16) -> io::Result<()> {
     let (length, id) = (10 + u32::from(id_bytes), vec![b'x'; id_bytes.into()]);
     let head = [0, 18, 0, 0, 0, 0, 0, 7];
     stream.sock.set_nodelay(true)?;
-    stream.write_all(&[&length.to_be_bytes()[..], &head, &id_bytes.to_be_bytes(), &id].concat())?;
+    stream.write_all(&[&length.to_be_bytes()[..], &head, &id_bytes.to_be_bytes(), &id].concat())
+}
+
+pub(crate) fn hear(stream: &mut Stream) -> io::Result<()> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
     stream.read_exact(&mut vec![0; u32::from_be_bytes(length) as usize])
