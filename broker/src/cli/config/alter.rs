@@ -4,6 +4,7 @@ use super::{Whose, connect};
 use crate::cli::client::{Alteration, Brokers, Operation};
 use crate::cli::failure::Failure;
 use crate::cli::output::Output;
+use crate::config::broker_settings;
 
 #[derive(clap::Args)]
 #[command(after_help = "All changes are made together, or none is. Other settings stay as they are.
@@ -68,6 +69,10 @@ fn alter(whose: &Whose, changes: &[Alteration], brokers: &Brokers, dry_run: bool
 
 fn told(whose: &Whose, change: &Alteration, dry_run: bool) -> String {
     let (name, value) = (&change.name, change.value.as_deref().unwrap_or_default());
+    // Also behind the name of a listener.
+    let is_secret =
+        broker_settings::all().any(|row| row.setting.kind.is_sensitive() && name.ends_with(row.setting.name));
+    let value = if is_secret { "[hidden]" } else { value };
     let what = match change.operation {
         Operation::Set => format!("{name}={value}"),
         Operation::Append => format!("{name}+={value}"),
