@@ -394,3 +394,25 @@ fn no_secret_is_in_the_log_or_among_the_settings_shown() {
     say(&mut broker.greeted(), "carol", "geheim");
     assert!(!broker.server.said().contains("geheim"));
 }
+
+#[test]
+fn ids_that_are_made_up_free_no_user_of_a_quota() {
+    let broker = Guarded::start("logins-ids", &["cores=1", "quota.window.size.seconds=60"]);
+    let bootstrap = broker.server.bootstrap();
+    for [whose, limit] in
+        [["--client-defaults", "request_percentage=1000"], ["--user=carol", "producer_byte_rate=10"]]
+    {
+        assert_eq!(run(&["quota", "set", whose, limit, "-b", &bootstrap], b"").code, 0);
+    }
+    let mut dave = broker.logged_in("dave", "d");
+    for round in 0..201 {
+        for at in 0..100 {
+            // ApiVersions 0.
+            dave.send_frame(format!("\0\x12\0\0\0\0\0\x07\0\x05{round:03}{at:02}").as_bytes()).unwrap();
+        }
+        assert!((0..100).all(|_| matches!(dave.hear(PATIENCE), Heard::Frame(_))));
+    }
+    let request = wire::produce_request("t", 0, Some(&vec![0; 100_000]), 1);
+    let answer: protocol::messages::ProduceResponse = broker.logged_in("carol", "c").ask(9, &request);
+    assert!(answer.throttle_time_ms > 0);
+}

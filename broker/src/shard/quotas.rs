@@ -20,7 +20,8 @@ use super::{Shard, here};
 use crate::config::quotas::Windows;
 use crate::metrics::quotas::{QuotaMetrics, Throttled};
 
-/// Holders that are measured at a time. Clients can make up ids, and those beyond go unmeasured.
+/// Holders that are measured at a time. Clients can make up ids, and those beyond go unmeasured. Users are not made up:
+/// they are measured in any case.
 const METERS_MAX: usize = 20_000;
 /// All other cores together may not know of this part of what can be taken at once.
 const UNTOLD_MAX: f64 = 0.05;
@@ -122,7 +123,8 @@ impl Quotas {
         if let Some(meter) = meters.get(&key) {
             return Some(meter.clone());
         }
-        (meters.len() < METERS_MAX).then(|| meters.entry(key).or_default().clone())
+        (meters.len() < METERS_MAX || holder.client_id.is_empty())
+            .then(|| meters.entry(key).or_default().clone())
     }
 
     /// What another core's clients took.
