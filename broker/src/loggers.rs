@@ -22,6 +22,7 @@ const MODULES: &[&str] = &[
     "millstream::coordinator",
     "millstream::net",
     "millstream::partition",
+    "millstream::peer",
     "millstream::security",
     "millstream::server",
     "millstream::shard",
