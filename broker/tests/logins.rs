@@ -254,10 +254,165 @@ fn tokens_of_others_need_a_right() {
     };
     assert_eq!((seen(&mut carol), seen(&mut dave)), (1, 0));
     let bootstrap = broker.server.bootstrap();
-    for operation in ["create-tokens", "describe-tokens"] {
+    // First the one that he has asked for himself, then all of hers.
+    for (operation, tokens) in [("create-tokens", 1), ("describe-tokens", 3)] {
         let words = ["acl", "add", "--allow-principal", "User:dave", "--operation", operation];
         let done = run(&[&words[..], &["--user-principal", "User:carol", "-b", &bootstrap]].concat(), b"");
         assert_eq!(done.code, 0, "{done:?}");
+        assert_eq!((made(&mut dave), seen(&mut dave)), ((0, 64), tokens));
     }
-    assert_eq!((made(&mut dave), seen(&mut dave)), ((0, 64), 2));
+}
+
+#[test]
+fn a_login_that_never_ends_is_ended() {
+    let broker = Guarded::start("logins-slow", &["connections.max.idle.ms=3000"]);
+    let (mut wire, began) = (Wire::connect(broker.address), Instant::now());
+    wire.send(&100_000_i32.to_be_bytes()).unwrap();
+    while wire.send(&[0]).is_ok() && !matches!(wire.hear(Duration::from_millis(200)), Heard::Closed) {
+        assert!(began.elapsed() < PATIENCE, "a byte now and then keeps it open");
+    }
+}
+
+#[test]
+fn a_stranger_uses_up_nobodys_quota() {
+    let broker = Guarded::start("logins-quota", &[]);
+    let set = run(
+        &[
+            "quota",
+            "set",
+            "--client",
+            "hostile",
+            "producer_byte_rate=10000",
+            "-b",
+            &broker.server.bootstrap(),
+        ],
+        b"",
+    );
+    assert_eq!(set.code, 0, "{set:?}");
+    let produce = |wire: &mut Wire, bytes| {
+        let request = wire::produce_request("t", 0, Some(&vec![0; bytes]), 1);
+        wire.try_ask::<_, protocol::messages::ProduceResponse>(9, &request)
+    };
+    assert!(produce(&mut Wire::connect(broker.address), 400_000).is_err());
+    assert_eq!(produce(&mut broker.logged_in("carol", "c"), 10).unwrap().throttle_time_ms, 0);
+}
+
+fn begin_scram(broker: &Guarded, user: &str, nonce: &str) -> SaslAuthenticateResponse {
+    let mut wire = Wire::connect(broker.address);
+    shake_hands(&mut wire, 1, "SCRAM-SHA-512");
+    wire.ask(2, &SaslAuthenticateRequest { auth_bytes: format!("n,,n={user},r={nonce}").into() })
+}
+
+#[test]
+fn nothing_large_is_kept_for_a_stranger() {
+    let broker = Guarded::start("logins-large", &[]);
+    assert_eq!(begin_scram(&broker, "alice", &"x".repeat(500_000)).error_code, 58);
+}
+
+#[test]
+fn salts_look_like_those_of_kafkas_tools_whether_a_user_exists_or_not() {
+    let broker = Guarded::start("logins-salts", &[]);
+    broker.add_user("alice", "x");
+    for user in ["alice", "nobody"] {
+        let asked = String::from_utf8(begin_scram(&broker, user, "abc").auth_bytes.to_vec()).unwrap();
+        let salt = asked.split(',').find_map(|part| part.strip_prefix("s=")).unwrap();
+        let salt = base64::Engine::decode(&base64::engine::general_purpose::STANDARD, salt).unwrap();
+        assert!((18..=26).contains(&salt.len()) && salt.iter().all(u8::is_ascii_alphanumeric), "{asked}");
+    }
+}
+
+#[test]
+fn tokens_of_an_identity_provider_count_from_the_start_and_only_with_its_keys() {
+    let fixtures = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/jwt");
+    for (file, has_keys) in [("jwks.json", true), ("missing.json", false)] {
+        let settings = [
+            "sasl.enabled.mechanisms=OAUTHBEARER",
+            &format!("sasl.oauthbearer.jwks.endpoint.url=file:{fixtures}/{file}"),
+            "sasl.oauthbearer.expected.issuer=https://issuer.example",
+            "sasl.oauthbearer.expected.audience=kafka",
+        ];
+        let broker = Guarded::start("logins-bearer", &settings);
+        let token = include_str!("fixtures/jwt/tokens.tsv").split_whitespace().nth(1).unwrap();
+        let mut wire = Wire::connect(broker.address);
+        shake_hands(&mut wire, 1, "OAUTHBEARER");
+        let auth_bytes = format!("n,,\x01auth=Bearer {token}\x01\x01").into();
+        let _: SaslAuthenticateResponse = wire.ask(2, &SaslAuthenticateRequest { auth_bytes });
+        assert!(!is_served(&mut wire));
+        // It is of 1970, which is looked at once its signature fits.
+        assert_eq!(broker.server.said().contains("it has expired"), has_keys);
+    }
+}
+
+#[test]
+fn no_plug_in_that_says_who_comes_is_passed_over() {
+    let folder = commands::Folder::new("logins-plug-ins");
+    let file = folder.path().join("server.properties");
+    for setting in [
+        "principal.builder.class",
+        "listener.name.sasl_plaintext.principal.builder.class",
+        "listener.name.sasl_plaintext.plain.sasl.server.callback.handler.class",
+    ] {
+        for (protocol, is_taken) in [("PLAINTEXT", true), ("SASL_PLAINTEXT", false)] {
+            let listener = format!("listeners={protocol}://localhost:9092\nsasl.enabled.mechanisms=PLAIN");
+            std::fs::write(&file, format!("{listener}\n{USERS}\n{setting}=com.example.Own\n")).unwrap();
+            let done = commands::offline(&["config", "check"], &file);
+            assert_eq!(done.code == 0, is_taken, "{setting}: {done:?}");
+        }
+    }
+}
+
+#[test]
+fn no_secret_is_in_an_error() {
+    let mut server = Server::start("logins-errors", &[]);
+    server.stop();
+    let key =
+        format!("ssl.keystore.key=-----BEGIN PRIVATE KEY {} -----END PRIVATE KEY-----", "geheim".repeat(30));
+    for (protocol, setting) in [
+        ("SSL", &*key),
+        ("SASL_PLAINTEXT", "sasl.jaas.config=Module required user_a=geheim"),
+        ("PLAINTEXT", "ssl.keystore.pasword=geheim"),
+        ("PLAINTEXT", "ssl.keystore.password:geheim"),
+    ] {
+        let listeners = format!("listeners={protocol}://{}", server.address());
+        server.set_arguments(&["--set", &listeners, "--set", setting]);
+        assert!(!server.refused().contains("geheim"), "{setting}");
+    }
+}
+
+#[test]
+fn no_secret_is_in_the_log_or_among_the_settings_shown() {
+    let broker =
+        Guarded::start("logins-secrets", &["delegation.token.secret.key=geheim", "ssl.key.password=geheim"]);
+    let config = |words: &[&str]| {
+        let done = run(&[&["config"], words, &["-b", &broker.server.bootstrap()]].concat(), b"");
+        assert!(done.code == 0 && !format!("{done:?}").contains("geheim"), "{done:?}");
+    };
+    config(&["set", "broker-loggers", "1", "root=TRACE"]);
+    config(&["set", "broker", "1", "listener.name.ssl.ssl.keystore.password=geheim"]);
+    config(&["get", "broker", "1"]);
+    broker.add_user("alice", "geheim");
+    say(&mut broker.greeted(), "carol", "geheim");
+    assert!(!broker.server.said().contains("geheim"));
+}
+
+#[test]
+fn ids_that_are_made_up_free_no_user_of_a_quota() {
+    let broker = Guarded::start("logins-ids", &["cores=1", "quota.window.size.seconds=60"]);
+    let bootstrap = broker.server.bootstrap();
+    for [whose, limit] in
+        [["--client-defaults", "request_percentage=1000"], ["--user=carol", "producer_byte_rate=10"]]
+    {
+        assert_eq!(run(&["quota", "set", whose, limit, "-b", &bootstrap], b"").code, 0);
+    }
+    let mut dave = broker.logged_in("dave", "d");
+    for round in 0..201 {
+        for at in 0..100 {
+            // ApiVersions 0.
+            dave.send_frame(format!("\0\x12\0\0\0\0\0\x07\0\x05{round:03}{at:02}").as_bytes()).unwrap();
+        }
+        assert!((0..100).all(|_| matches!(dave.hear(PATIENCE), Heard::Frame(_))));
+    }
+    let request = wire::produce_request("t", 0, Some(&vec![0; 100_000]), 1);
+    let answer: protocol::messages::ProduceResponse = broker.logged_in("carol", "c").ask(9, &request);
+    assert!(answer.throttle_time_ms > 0);
 }

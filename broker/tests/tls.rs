@@ -14,10 +14,18 @@ use process::Server;
 
 #[path = "cli/process.rs"]
 mod commands;
+#[path = "tls/crowd.rs"]
+mod crowd;
 #[path = "server/healthy.rs"]
 mod healthy;
+#[path = "tls/http.rs"]
+mod http;
 #[path = "server/process.rs"]
 mod process;
+#[path = "tls/renewal.rs"]
+mod renewal;
+#[path = "tls/session.rs"]
+mod session;
 #[path = "server/wire.rs"]
 mod wire;
 
@@ -58,6 +66,12 @@ impl Encrypted {
         let socket = TcpStream::connect(&self.address).expect("it listens");
         socket.set_read_timeout(Some(PATIENCE)).expect("a socket of ours");
         socket
+    }
+
+    /// A new connection that has had an answer, if it gets one.
+    fn served(&self, client: &session::Client) -> Option<session::Stream> {
+        let mut stream = session::Stream::new(session::begin(client), self.socket());
+        session::ask(&mut stream).ok().map(|()| stream)
     }
 
     fn address(&self) -> SocketAddr {
@@ -179,18 +193,10 @@ fn what_is_no_handshake_ends_and_holds_nobody_up() {
 
 /// A client need not wait for an answer between the end of the handshake and its first requests.
 #[test]
-#[allow(deprecated, reason = "the provider that the broker has, too")]
 fn what_comes_with_the_end_of_the_handshake_is_answered() {
     const REQUESTS: usize = 3000;
     let broker = Encrypted::start("tls-early", &[("ssl.keystore.location", &key("server.pem"))]);
-    let mut roots = rustls::RootCertStore::empty();
-    let pem = fs::read_to_string(key("ca.pem")).expect("a file in the source tree");
-    let body: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
-    let der = base64::Engine::decode(&base64::engine::general_purpose::STANDARD, body).expect("base64");
-    roots.add(der.into()).expect("a certificate");
-    let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
-    let name = "localhost".try_into().expect("a name");
-    let mut session = rustls::ClientConnection::new(config.into(), name).expect("a session");
+    let mut session = session::begin(&session::client(None));
     let mut socket = broker.socket();
     // ApiVersions 0, without a client's id.
     let request = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
@@ -215,4 +221,55 @@ fn what_comes_with_the_end_of_the_handshake_is_answered() {
         stream.read_exact(&mut answer).expect("an answer");
         assert_eq!(answer[..4], [0, 0, 0, 7]);
     }
+}
+
+fn asking_for_certificates(name: &str, more: &[(&str, &str)]) -> Encrypted {
+    let (own, ca) = (key("server.pem"), key("ca.pem"));
+    let settings = [
+        ("ssl.keystore.location", &*own),
+        ("ssl.truststore.location", &*ca),
+        ("ssl.client.auth", "required"),
+    ];
+    Encrypted::start(name, &[&settings, more].concat())
+}
+
+#[test]
+fn whom_no_rule_gives_a_name_stays_out() {
+    let broker = asking_for_certificates(
+        "tls-rules",
+        &[("ssl.principal.mapping.rules", "RULE:^CN=(.*),OU=Staff$/$1/")],
+    );
+    assert!(broker.served(&session::client(Some("alice.pem"))).is_none());
+    assert!(broker.server.said().contains("none of `ssl.principal.mapping.rules` fits"));
+}
+
+#[test]
+fn a_certificate_is_looked_at_on_every_connection() {
+    let broker = asking_for_certificates("tls-resumed", &[]);
+    let alice = session::client(Some("alice.pem"));
+    for _ in 0..3 {
+        assert_eq!(broker.served(&alice).unwrap().conn.handshake_kind(), Some(rustls::HandshakeKind::Full));
+    }
+}
+
+#[test]
+fn who_logs_in_needs_a_certificate_only_if_its_listener_says_so() {
+    let settings = [
+        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,SSL:SASL_SSL"),
+        ("sasl.enabled.mechanisms", "SCRAM-SHA-256"),
+        ("listener.name.ssl.ssl.client.auth", "required"),
+    ];
+    let nobody = session::client(None);
+    assert!(asking_for_certificates("tls-login", &settings[..2]).served(&nobody).is_some());
+    assert!(asking_for_certificates("tls-both", &settings).served(&nobody).is_none());
+}
+
+#[test]
+fn certificates_may_stand_in_any_order() {
+    let [ca, own] = ["ca.pem", "server.pem"].map(|name| fs::read_to_string(key(name)).unwrap());
+    let broker = Encrypted::start(
+        "tls-order",
+        &[("ssl.keystore.key", &own), ("ssl.keystore.certificate.chain", &(ca + &own))],
+    );
+    assert!(broker.served(&session::client(None)).is_some());
 }

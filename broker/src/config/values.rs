@@ -153,6 +153,11 @@ impl Values {
         values.give(setting, text, origin)
     }
 
+    /// Whether a listener has a value of its own.
+    pub(crate) fn is_given_for(&self, listener: &str, name: &str) -> bool {
+        self.narrower.get(&listener.to_lowercase()).is_some_and(|own| own.given(name).is_some())
+    }
+
     /// What holds for a listener; and of that, for a SASL mechanism.
     pub(crate) fn narrowed_to(&self, name: &str) -> Self {
         let Some(narrower) = self.narrower.get(&name.to_lowercase()) else {
@@ -254,6 +259,15 @@ impl Values {
         let origin = self.given(name).map_or(Origin::SingleNode, |given| given.origin.clone());
         Problem { origin, message: message.into() }
     }
+}
+
+/// `NAME=VALUE` as a message may have it. It goes by words, since what is wrong may be the name.
+pub(super) fn without_secret(setting: &str) -> &str {
+    let name = setting.split(['=', ':', ' ']).find(|part| !part.is_empty()).unwrap_or_default();
+    let may_be_secret = ["ssl", "sasl", "jaas", "pass", "secret", "token"]
+        .iter()
+        .any(|word| name.to_lowercase().contains(word));
+    if may_be_secret { name } else { setting }
 }
 
 /// The name of a setting as an environment variable.

@@ -5,25 +5,38 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::Shard;
+use crate::config::Listener;
 use crate::config::values::Values;
 use crate::promise::aside;
 use crate::transport::key::Key;
-use crate::transport::settings::SslSettings;
+use crate::transport::settings::{ClientAuth, SslSettings};
 use crate::transport::stores::StoreError;
 
 /// Those of every listener that has some, by its index.
 pub(crate) type Keys = BTreeMap<usize, Key>;
 
 impl Shard {
+    /// Core 0, before the first client: what was set while the broker last ran holds, and tokens can be judged. Clients do not try
+    /// again after a login that was refused.
+    pub(crate) async fn prepare_keys(self: &Rc<Self>) {
+        self.renew_keys().await;
+        self.renew_jwks().await;
+    }
+
     /// Core 0: has every core use new keys, where a listener's files are others than they were. What cannot be read changes
     /// nothing.
     pub(crate) async fn renew_keys(self: &Rc<Self>) {
+        let own_keys = self.own_keys.borrow().clone();
+        for key in own_keys {
+            let values = self.config.values_now(&self.image.borrow());
+            key.renewed(ssl_settings(&values, &key.listener).ok()).await;
+        }
         let known: Vec<(usize, Key)> =
             self.keys.borrow().iter().map(|(at, key)| (*at, key.clone())).collect();
         for (index, mut key) in known {
             let listener = &self.config.listeners[index].name;
             let values = self.config.values_now(&self.image.borrow());
-            let renewed = match ssl_settings(&values, listener) {
+            let renewed = match settings_towards_clients(&values, &self.config.listeners[index]) {
                 Ok(settings) => {
                     let renewed;
                     (key, renewed) = aside(move || {
@@ -56,11 +69,18 @@ impl Shard {
         })
         .await;
     }
+}
 
-    /// They are read again though their files are as they were.
-    pub(super) fn distrust_keys(&self) {
-        self.keys.borrow_mut().values_mut().for_each(Key::distrust);
+/// Kafka: who logs in is asked for a certificate, too, only where the listener itself says so (KIP-684).
+pub(crate) fn settings_towards_clients(
+    values: &Values,
+    listener: &Listener,
+) -> Result<SslSettings, StoreError> {
+    let mut settings = ssl_settings(values, &listener.name)?;
+    if listener.protocol.wants_login() && !values.is_given_for(&listener.name, "ssl.client.auth") {
+        settings.client_auth = ClientAuth::None;
     }
+    Ok(settings)
 }
 
 /// What a listener's TLS goes by.
