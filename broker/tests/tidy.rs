@@ -68,6 +68,9 @@ const PURE: &[(&str, &[&str])] = &[
     ("storage/src/", &["std::fs", "std::net", "std::thread", "Instant", "SystemTime"]),
 ];
 
+/// Modules of broker/cluster whose files use each other in no circle.
+const WITHOUT_CIRCLES: &[&str] = &["groups", "transactions", "controller", "access", "quota"];
+
 const BANNED_NAMES: &[&str] = &[
     "util", "utils", "helper", "helpers", "common", "misc", "manager", "managers", "base", "types", "shared",
     "data", "mod",
@@ -87,6 +90,7 @@ fn the_tree_is_tidy() {
     type Check = fn(&Tree) -> Vec<String>;
     let checks: &[(&str, Check)] = &[
         ("layers", layers),
+        ("circles", circles),
         ("crates", crates),
         ("words", words),
         ("names", names),
@@ -186,6 +190,29 @@ fn layers(tree: &Tree) -> Vec<String> {
     found
 }
 
+/// A file may use the modules that it is a part of.
+fn circles(tree: &Tree) -> Vec<String> {
+    const ROOT: &str = "broker/cluster/src/";
+    let mut uses: BTreeSet<(String, String)> = BTreeSet::new();
+    for (path, code) in tree.sources().filter(|(path, _)| path.starts_with(ROOT)) {
+        let file = path[ROOT.len()..].trim_end_matches(".rs");
+        let own: Vec<&str> = file.split('/').collect();
+        if let Some((parent, name)) = file.rsplit_once('/')
+            && occurrences(&tree.code[&format!("{ROOT}{parent}.rs")], &format!("{name}::")).next().is_some()
+        {
+            uses.insert((parent.to_owned(), file.to_owned()));
+        }
+        for (_, used) in imports(code, &own) {
+            let mut files = (1..=used.len()).rev().map(|length| used[..length].join("/"));
+            let used = files.find(|it| tree.code.contains_key(&format!("{ROOT}{it}.rs")));
+            uses.extend(used.filter(|it| !Path::new(file).starts_with(it)).map(|it| (file.to_owned(), it)));
+        }
+    }
+    uses.retain(|(user, _)| WITHOUT_CIRCLES.iter().any(|module| Path::new(user).starts_with(module)));
+    let closing = uses.iter().filter(|(user, used)| reaches(&uses, used, user));
+    closing.map(|(user, used)| format!("{ROOT}{user}.rs uses `{used}`, which comes back to it")).collect()
+}
+
 fn rank(module: &str) -> Option<usize> {
     LAYERS.iter().position(|layer| layer.contains(&module))
 }
@@ -207,7 +234,7 @@ fn reaches(uses: &BTreeSet<(String, String)>, from: &str, to: &str) -> bool {
     let mut seen = vec![from];
     let mut next = 0;
     while next < seen.len() {
-        let used = uses.iter().filter(|(user, used)| user == seen[next] && rank(used) == rank(from));
+        let used = uses.iter().filter(|(user, _)| user == seen[next]);
         let fresh: Vec<&str> =
             used.map(|(_, used)| used.as_str()).filter(|used| !seen.contains(used)).collect();
         seen.extend(fresh);

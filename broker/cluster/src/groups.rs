@@ -13,8 +13,10 @@ mod deletion;
 mod group;
 mod limits;
 mod listing;
+mod long_texts;
 mod members;
 pub mod metadata_hash;
+mod name;
 mod offsets;
 mod record;
 mod settings;
@@ -22,6 +24,7 @@ pub mod subscription;
 mod sweep;
 mod timers;
 mod turn;
+mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,16 +40,18 @@ use protocol::primitives::EncodeError;
 use crate::machine::{Decision, KeyValue, Machine, Moment, ProducerEpoch, Uptime};
 use crate::metadata::Image;
 pub use command::{Answer, Asked, Client, Command, FetchOffsets, Reply, TransactionalCommit};
-use consumer::{ConsumerGroup, Watch};
+use consumer::ConsumerGroup;
 use deletion::Deletions;
 use group::{Group, Kind};
+use name::Name;
 use offsets::{commit, delete, fetch};
 pub use record::{GroupRecord, RecordError, Said};
 pub use settings::{Bounds, ConsumerTimes, GroupSettings, MigrationPolicy};
 use sweep::Sweep;
 use timers::{Timer, Timers};
 pub use turn::Tally;
-use turn::{Name, Turn};
+use turn::Turn;
+use watch::Watch;
 
 /// The groups of one partition.
 #[derive(Debug)]
@@ -231,7 +236,7 @@ impl Groups {
     ) -> Decision<GroupRecord, Vec<Answer>> {
         let Self { groups, sweep, deletions, .. } = self;
         let mut turn = turn!(self, image, now);
-        if limits::refuse_long_texts(&command, &mut turn) {
+        if long_texts::refuse_long_texts(&command, &mut turn) {
             return turn.over();
         }
         match command {
@@ -240,7 +245,7 @@ impl Groups {
             Command::Heartbeat(asked) => members::heartbeat(groups, &asked, &mut turn),
             Command::LeaveGroup(asked) => members::leave(groups, &asked, &mut turn),
             Command::ConsumerGroupHeartbeat(asked) => {
-                let response = consumer::heartbeat(groups, &asked, &mut turn);
+                let response = consumer::heartbeat::decide(groups, &asked, &mut turn);
                 turn.answer(asked.ticket, Reply::ConsumerGroupHeartbeat(response));
             }
             Command::OffsetCommit(asked) => {

@@ -28,15 +28,14 @@ use protocol::primitives::{DecodeError, EncodeError};
 use crate::machine::{Decision, KeyValue, Machine, Moment, ProducerEpoch, Ticket, Uptime};
 use crate::metadata::Image;
 pub use command::{
-    AddPartitions, Answer, ClientVersion, Command, Described, EndTxn, InitProducerId, ListFilter, Listed,
-    Reply,
+    AddPartitions, Answer, Command, Described, EndTxn, InitProducerId, ListFilter, Listed, Reply,
 };
 use markers::Marking;
 pub use markers::{Ended, Markers};
 pub use record::TransactionRecord;
 use sweep::Sweep;
 use transaction::partition_bytes;
-pub use transaction::{Partitions, Transaction, TransactionState};
+pub use transaction::{ClientVersion, Partitions, Transaction, TransactionState};
 use waiting::Waiting;
 
 /// What a broker says of transactions.

@@ -22,10 +22,11 @@ use protocol::primitives::{DecodeError, Reader};
 
 use super::Reply;
 use super::consumer_protocol;
-use super::group::Retention;
+use super::name::Name;
+use super::offsets::Retention;
 use super::record::{GroupRecord, Said};
 use super::timers::{Alarm, Timer, Timers};
-use super::turn::{Name, Turn};
+use super::turn::Turn;
 use crate::machine::Uptime;
 pub(super) use member::Member;
 

@@ -10,7 +10,7 @@ mod classic_members;
 mod conversion;
 mod describe;
 mod epochs;
-mod heartbeat;
+pub(super) mod heartbeat;
 mod leave;
 mod member;
 mod offsets;
@@ -21,7 +21,6 @@ mod reconcile;
 mod records;
 mod request;
 mod target;
-mod watch;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -31,11 +30,9 @@ use protocol::ids::Uuid;
 use protocol::messages::{ConsumerGroupRegularExpressionValue, ConsumerGroupTargetAssignmentMetadataValue};
 
 use super::assignment::Assignment;
+use super::name::Name;
 use super::record::GroupRecord;
-use super::turn::Name;
-pub(super) use heartbeat::decide as heartbeat;
 use member::{Member, Owned, epoch};
-pub(super) use watch::{Wait, Watch};
 
 #[derive(Debug)]
 pub(super) struct ConsumerGroup {

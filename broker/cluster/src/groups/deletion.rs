@@ -8,9 +8,10 @@ use protocol::error_code::ErrorCode;
 use super::command::{Command, Reply};
 use super::group::Group;
 use super::limits::RECORD_BYTES;
+use super::name::Name;
 use super::offsets::delete::gone;
 use super::timers::Timer;
-use super::turn::{Name, Turn};
+use super::turn::Turn;
 use crate::machine::{Ticket, Uptime};
 
 /// Those under way, by group.

@@ -6,9 +6,10 @@ use protocol::messages::OffsetCommitRequest;
 use super::classic::ClassicGroup;
 use super::consumer::ConsumerGroup;
 use super::consumer_protocol::PROTOCOL_TYPE;
-use super::offsets::{OffsetView, Offsets, commit};
+use super::name::Name;
+use super::offsets::{OffsetView, Offsets, Retention, commit};
 use super::record::GroupRecord;
-use super::turn::{Name, Turn};
+use super::turn::Turn;
 
 /// A group and what it has committed. The offsets stay when the group changes its kind.
 #[derive(Debug)]
@@ -22,16 +23,6 @@ pub(super) enum Kind {
     /// Also a group without members that only commits.
     Classic(Box<ClassicGroup>),
     Consumer(Box<ConsumerGroup>),
-}
-
-/// From when on an offset's retention counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Retention {
-    /// Nothing expires now.
-    Never,
-    SinceCommit,
-    /// The group has been empty since then.
-    Since(i64),
 }
 
 impl Group {

@@ -10,7 +10,7 @@ use protocol::messages::list_groups_response::ListedGroup;
 
 use super::classic::{ClassicGroup, Member, State};
 use super::group::Group;
-use super::turn::Name;
+use super::name::Name;
 
 /// One group of a list, if it passes the filters.
 pub(super) fn listed(id: &str, group: &Group, request: &ListGroupsRequest) -> Option<ListedGroup> {

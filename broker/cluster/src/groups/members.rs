@@ -12,7 +12,8 @@ use protocol::messages::{
 
 use super::classic::{ClassicGroup, join, sync};
 use super::group::{Group, Kind};
-use super::turn::{Name, Turn};
+use super::name::Name;
+use super::turn::Turn;
 use super::{Asked, Reply};
 
 type Groups = BTreeMap<Name, Group>;

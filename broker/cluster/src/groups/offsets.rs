@@ -11,6 +11,16 @@ use std::collections::BTreeMap;
 use protocol::ids::Uuid;
 use protocol::messages::OffsetCommitValue;
 
+/// From when on an offset's retention counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Retention {
+    /// Nothing expires now.
+    Never,
+    SinceCommit,
+    /// The group has been empty since then.
+    Since(i64),
+}
+
 /// The offsets of one group.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Offsets {

@@ -6,10 +6,12 @@ use std::ops::Bound;
 
 use protocol::ids::Uuid;
 
-use super::group::{Group, Retention};
+use super::group::Group;
+use super::name::Name;
+use super::offsets::Retention;
 use super::offsets::delete::gone;
 use super::timers::Timer;
-use super::turn::{Name, Turn};
+use super::turn::Turn;
 use crate::machine::Uptime;
 
 #[derive(Debug, Default)]

@@ -4,8 +4,20 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::rc::Rc;
 
-use super::consumer::Wait;
 use crate::machine::Uptime;
+
+/// What a member has to do before its time is over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Wait {
+    /// To be heard of.
+    Session,
+    /// To give up what it shall not have any more.
+    Revoke,
+    /// Of the classic protocol: to join again.
+    Join,
+    /// Of the classic protocol: to ask for its assignment.
+    Sync,
+}
 
 /// Whose time comes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,10 +1,8 @@
 //! One decision as it is put together.
 
-use std::rc::Rc;
-
-use super::consumer::Watch;
 use super::settings::GroupSettings;
 use super::timers::Timers;
+use super::watch::Watch;
 use super::{Answer, GroupRecord, Reply};
 use crate::machine::{Decision, Ticket, Timestamp, Uptime};
 use crate::metadata::Image;
@@ -50,6 +48,3 @@ impl Turn<'_> {
         Decision { records: self.records, reply: self.answers }
     }
 }
-
-/// A group's or member's name, shared by all that mention it.
-pub(super) type Name = Rc<str>;

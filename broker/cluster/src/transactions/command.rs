@@ -2,24 +2,9 @@
 
 use protocol::error_code::ErrorCode;
 
-use super::transaction::Partitions;
+use super::transaction::{ClientVersion, Partitions};
 use super::{Draft, Ended, Markers, Transaction};
 use crate::machine::{ProducerEpoch, Ticket};
-
-/// How a client ends transactions. As Kafka numbers them in its log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClientVersion {
-    /// One epoch for all transactions of a producer.
-    KeepsEpoch = 0,
-    /// KIP-890: each transaction has an epoch of its own, so nothing that comes late belongs to the next one.
-    RaisesEpoch = 2,
-}
-
-impl ClientVersion {
-    pub(super) fn from_code(code: i16) -> Self {
-        if code >= Self::RaisesEpoch as i16 { Self::RaisesEpoch } else { Self::KeepsEpoch }
-    }
-}
 
 /// A producer introduces itself. Whoever had the id before is shut out, and its transaction is aborted.
 #[derive(Clone, Debug, PartialEq)]

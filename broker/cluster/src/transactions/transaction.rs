@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::messages::TransactionLogValue;
 use protocol::messages::transaction_log_value::PartitionsSchema;
 
-use super::command::ClientVersion;
 use crate::machine::ProducerEpoch;
 
 const NO_PRODUCER_ID: i64 = -1;
@@ -57,6 +56,21 @@ impl TransactionState {
 
     pub(super) fn prepare(is_commit: bool) -> Self {
         if is_commit { Self::PrepareCommit } else { Self::PrepareAbort }
+    }
+}
+
+/// How a client ends transactions. As Kafka numbers them in its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientVersion {
+    /// One epoch for all transactions of a producer.
+    KeepsEpoch = 0,
+    /// KIP-890: each transaction has an epoch of its own, so nothing that comes late belongs to the next one.
+    RaisesEpoch = 2,
+}
+
+impl ClientVersion {
+    pub(super) fn from_code(code: i16) -> Self {
+        if code >= Self::RaisesEpoch as i16 { Self::RaisesEpoch } else { Self::KeepsEpoch }
     }
 }
 

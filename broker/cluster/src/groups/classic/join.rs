@@ -7,7 +7,8 @@ use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use super::member::{Member, Parked, Protocols};
 use super::{ClassicGroup, State};
 use crate::groups::limits::{EXPECTED_MAX, GROUP_BYTES_MAX};
-use crate::groups::turn::{Name, Turn};
+use crate::groups::name::Name;
+use crate::groups::turn::Turn;
 use crate::groups::{Asked, Reply};
 
 /// How long a new member waits for the others. Before it is answered it cannot be heard of, and nobody would notice that it is

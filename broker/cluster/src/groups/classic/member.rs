@@ -5,8 +5,8 @@ use protocol::messages::group_metadata_value::MemberMetadata;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 
 use crate::groups::Client;
+use crate::groups::name::Name;
 use crate::groups::timers::Alarm;
-use crate::groups::turn::Name;
 use crate::machine::Ticket;
 
 #[derive(Debug)]

@@ -6,8 +6,9 @@ use protocol::messages::JoinGroupResponse;
 use super::join::refusal;
 use super::{ClassicGroup, Forming, State, sync};
 use crate::groups::Reply;
+use crate::groups::name::Name;
 use crate::groups::timers::Timer;
-use crate::groups::turn::{Name, Turn};
+use crate::groups::turn::Turn;
 use crate::machine::Uptime;
 
 impl ClassicGroup {

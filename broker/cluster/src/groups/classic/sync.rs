@@ -9,7 +9,8 @@ use protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use super::member::Member;
 use super::{ClassicGroup, State};
 use crate::groups::limits::GROUP_BYTES_MAX;
-use crate::groups::turn::{Name, Turn};
+use crate::groups::name::Name;
+use crate::groups::turn::Turn;
 use crate::groups::{Asked, Reply};
 
 impl ClassicGroup {

@@ -14,12 +14,12 @@ use super::conversion::embedded;
 use super::heartbeat::Way;
 use super::member::{Member, State};
 use super::patterns::Change;
-use super::watch::Wait;
 use super::{ConsumerGroup, Refusal};
 use crate::groups::Asked;
 use crate::groups::classic::join::rebalance_timeout_ms;
 use crate::groups::consumer_protocol::{PROTOCOL_TYPE, parse_subscription, version_of};
 use crate::groups::settings::MigrationPolicy;
+use crate::groups::timers::Wait;
 use crate::groups::turn::Turn;
 use crate::metadata::Topics;
 

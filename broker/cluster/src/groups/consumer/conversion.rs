@@ -13,17 +13,18 @@ use protocol::messages::{
 use protocol::primitives::DecodeError;
 
 use super::member::{Member, Owned, State};
-use super::watch::Wait;
 use super::{ConsumerGroup, Refusal, records};
 use crate::groups::assignment::Assignment;
 use crate::groups::classic::{self, ClassicGroup};
 use crate::groups::consumer_protocol::{
     PROTOCOL_TYPE, assignment_bytes, parse_assignment, parse_subscription, version_of,
 };
+use crate::groups::name::Name;
 use crate::groups::record::Said;
 use crate::groups::settings::GroupSettings;
 use crate::groups::timers::Timer;
-use crate::groups::turn::{Name, Turn};
+use crate::groups::timers::Wait;
+use crate::groups::turn::Turn;
 use crate::metadata::Topics;
 
 /// The consumer group that a classic group becomes, as its records will make it.

@@ -14,10 +14,11 @@ use protocol::messages::{
 use super::member::{Member, State, epoch};
 use super::patterns::Change;
 use super::reconcile::{Lost, Step};
-use super::watch::Wait;
 use super::{ConsumerGroup, Refusal, conversion, leave, records, request};
 use crate::groups::group::{Group, Kind};
-use crate::groups::turn::{Name, Turn};
+use crate::groups::name::Name;
+use crate::groups::timers::Wait;
+use crate::groups::turn::Turn;
 use crate::groups::{Asked, Client};
 use crate::machine::Timestamp;
 

@@ -7,10 +7,11 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
 use super::member::{Member, Owned, epoch};
-use super::watch::Wait;
 use super::{ConsumerGroup, Refusal, records};
 use crate::groups::group::{Group, Kind};
-use crate::groups::turn::{Name, Turn};
+use crate::groups::name::Name;
+use crate::groups::timers::Wait;
+use crate::groups::turn::Turn;
 use crate::machine::Uptime;
 
 pub(super) fn leave(

@@ -7,7 +7,7 @@ use protocol::messages::consumer_group_current_member_assignment_value::TopicPar
 use protocol::messages::consumer_group_member_metadata_value::ClassicProtocol;
 use protocol::messages::{ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue};
 
-use crate::groups::turn::Name;
+use crate::groups::name::Name;
 
 /// How far a member is on its way to what it shall have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,26 +3,13 @@
 use std::collections::BTreeMap;
 
 use crate::groups::Client;
-use crate::groups::timers::{Alarm, Timer, Timers};
-use crate::groups::turn::Name;
+use crate::groups::name::Name;
+use crate::groups::timers::{Alarm, Timer, Timers, Wait};
 use crate::machine::{Timestamp, Uptime};
 use crate::metadata::Image;
 
-/// What a member has to do before its time is over.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::groups) enum Wait {
-    /// To be heard of.
-    Session,
-    /// To give up what it shall not have any more.
-    Revoke,
-    /// Of the classic protocol: to join again.
-    Join,
-    /// Of the classic protocol: to ask for its assignment.
-    Sync,
-}
-
 #[derive(Debug, Default)]
-pub(in crate::groups) struct Watch {
+pub(super) struct Watch {
     members: BTreeMap<Name, BTreeMap<Name, Alarms>>,
     /// Groups whose patterns are about to be looked up, each with the client that led to it.
     resolving: BTreeMap<Name, Client>,
@@ -106,7 +93,7 @@ impl Watch {
         }
     }
 
-    pub(in crate::groups) fn forget_group(&mut self, group: &str) {
+    pub(super) fn forget_group(&mut self, group: &str) {
         self.members.remove(group);
     }
 
