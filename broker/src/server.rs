@@ -283,6 +283,7 @@ async fn last_stops(shard: &Rc<Shard>) -> Result<Vec<LastStop>, storage::Error> 
 
 /// What earlier runs left: what their logs look like, and what only their commit logs hold.
 async fn prepare_logs(shard: &Rc<Shard>, stops: Vec<LastStop>, epochs: Epochs) -> Result<(), storage::Error> {
+    shard.gather_catalogues(epochs).await?;
     let loading = shard.on_every_core(move |shard| {
         let (shard, stops) = (shard.clone(), stops.clone());
         Box::pin(async move { shard.load_catalogues(stops, epochs).await })

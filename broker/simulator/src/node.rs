@@ -23,6 +23,7 @@ pub(crate) struct Node {
     settings: Vec<String>,
     random: Random,
     running: Option<(Rc<Process>, Broker)>,
+    pub(crate) is_stopping: bool,
     clock_offset_ms: i64,
 }
 
@@ -58,6 +59,7 @@ impl Node {
             settings,
             random,
             running: None,
+            is_stopping: false,
             clock_offset_ms: 0,
         }
     }
@@ -109,7 +111,7 @@ impl Node {
             Crash::PowerCut => (self.disk.crash(seed), Ends::Silent),
         };
         process.kill(ends);
-        self.disk = disk;
+        (self.disk, self.is_stopping) = (disk, false);
     }
 
     /// As SIGTERM does. True if it had ended within `patience`.
@@ -124,6 +126,7 @@ impl Node {
             process.on(core, begin_closing);
         }
         let process = process.clone();
+        self.is_stopping = true;
         let has_ended = self.world.run_until(patience, || process.has_returned());
         if has_ended {
             self.crash(Crash::Killed);

@@ -186,6 +186,8 @@ impl Run {
     /// With everything healed all clients get done, and every broker has what they were told.
     fn end(&mut self) {
         self.heal();
+        // One that was told to stop would be gone in the midst of the checks.
+        self.nodes.iter_mut().filter(|node| node.is_stopping).for_each(|node| node.crash(Crash::Killed));
         self.operate("replicas are given back", Controller::give_replicas);
         self.clients.finish();
         self.world.tell(format_args!("all is well again"));

@@ -81,6 +81,24 @@ fn seal(broker_epoch: i64, recovery_points: &[u8]) -> Seal {
 }
 
 impl Shard {
+    /// Where there are fewer cores than before, each is about to replace a file that has others' entries. Until all have, the file of a
+    /// core that is gone keeps everything.
+    pub(crate) async fn gather_catalogues(&self, epochs: Epochs) -> Result<(), Error> {
+        for home in &self.homes {
+            let files = home.disk.list("").await.map_err(|error| Error::io("", error))?;
+            let cores =
+                files.iter().filter(|it| !it.is_dir).filter_map(|it| catalogue::parse_file_name(&it.name));
+            let Some(core) = cores.max().filter(|core| *core as usize >= self.cores) else { continue };
+            let directory_id = home.directory_id.get();
+            let known = catalogue::read_all(&*home.disk, directory_id, epochs.ours_since).await?;
+            let (sequence, seal, epoch) = (known.next_sequence, known.seal, epochs.current);
+            let frames: Vec<_> = known.entries.values().map(Frame::new).collect();
+            catalogue::write(&*home.disk, &Header { core, sequence, directory_id, seal, epoch }, &frames)
+                .await?;
+        }
+        Ok(())
+    }
+
     /// Takes what the catalogues say of this core's partitions. Something unusable costs time, not data.
     pub(crate) async fn load_catalogues(
         self: &Rc<Self>,

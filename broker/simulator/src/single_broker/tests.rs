@@ -1,4 +1,4 @@
-//! How long a broker lets somebody wait: in virtual time, which a busy machine does not stretch.
+//! Stories that chance would seldom tell, and how long a broker lets somebody wait: in virtual time, which a busy machine does not stretch.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::delete_topics_request::DeleteTopicState;
@@ -130,5 +130,38 @@ fn a_waiting_fetch_hears_that_its_topic_is_gone() {
             let found = answered(consumer, (version, &request), deleting, 1000).await;
             assert_eq!(ErrorCode(found[0].error_code), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         });
+    }
+}
+
+/// Only a catalogue has a producer's last five batches; Kafka's snapshot has one.
+#[test]
+fn a_retry_is_known_after_a_start_with_fewer_cores_wherever_that_dies() {
+    for seed in 0..100 {
+        let mut run = Run::new(World::new(seed, false));
+        let address = run.node.address;
+        let write = |run: &Run, sequences: std::ops::Range<i32>| {
+            run.clients.wait_for("acknowledgements", async move {
+                let mut client = until_done(async || Client::connect(address, "test").await).await;
+                for base_sequence in sequences {
+                    let header = BatchHeader {
+                        producer_id: 7,
+                        producer_epoch: 0,
+                        base_sequence,
+                        ..Default::default()
+                    };
+                    produce(&mut client, header).await;
+                }
+            });
+        };
+        run.node.disk_us_max = 0;
+        run.node.start(3);
+        run.clients.create_topics(address, 1, &[]);
+        write(&run, 0..3);
+        assert!(run.node.stop(PATIENCE));
+        run.node.start(2);
+        run.world.run_steps(seed * 5);
+        run.node.crash(Crash::Killed);
+        run.node.start(2);
+        write(&run, 1..2);
     }
 }
