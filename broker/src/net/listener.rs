@@ -258,7 +258,6 @@ fn leave(shard: &Rc<Shard>, departure: Departure, caller: &Caller) {
     let Departure { core, socket, session, follow } = departure;
     shard.metrics.connections_moved.add(1);
     let from = shard.core;
-    // Order: core 0 hears of the move before it hears of the connection's end, wherever that comes from.
     host().send(0, Box::new(move || here().dealt.borrow_mut().moved(from, core)));
     let client = Client {
         listener: caller.listener.clone(),

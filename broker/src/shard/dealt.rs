@@ -20,7 +20,8 @@ use crate::promise::{Promise, Promised, promise};
 /// Connections by core, listener and address. Only core 0 deals, so only its copy counts.
 #[derive(Default)]
 pub(crate) struct Dealt {
-    by_core: Vec<usize>,
+    /// Below 0 for a moment if one core tells of a connection's end before another has told of its move.
+    by_core: Vec<isize>,
     by_listener: BTreeMap<Arc<str>, usize>,
     by_address: HashMap<IpAddr, usize>,
     total: usize,
