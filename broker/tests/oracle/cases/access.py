@@ -13,7 +13,7 @@ TOPIC, GROUP, CLUSTER, TRANSACTION, TOKEN, USER = range(2, 8)
 ALL, READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE, CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS, IDEMPOTENT_WRITE = range(2, 13)
 LITERAL, PREFIXED, DENY, ALLOW = 3, 4, 2, 3
 # Apache Kafka answers when its controller has decided. Its broker hears of it a little later.
-KNOWN_AFTER = 0.5
+KNOWN_AFTER = 1.2
 # Where whoever prepares a case comes from.
 HOME = "127.0.0.1"
 

@@ -109,7 +109,7 @@ def _add_user(b, wire, name, mechanism, password):
     upsertion = {"Name": name, "Mechanism": mechanism, "Iterations": 4096, "Salt": salt, "SaltedPassword": salted}
     b.ask("AlterUserScramCredentials", 0, {"Deletions": [], "Upsertions": [upsertion]}, f"{mechanism}", wire=wire, pick=lambda answer: [it["ErrorCode"] for it in answer["Results"]])
     # Kafka acts on it a moment later.
-    time.sleep(0.5)
+    time.sleep(1.2)
 
 
 def scram(b):
@@ -143,7 +143,13 @@ def tokens(b):
         known[version] = b.ask("CreateDelegationToken", version, body, wire=alice, pick=plainly)
     b.ask("CreateDelegationToken", 2, {"Renewers": [], "MaxLifetimeMs": 5000}, "for a moment", wire=alice, pick=plainly)
     b.ask("CreateDelegationToken", 2, {"Renewers": [{"PrincipalType": "Group", "PrincipalName": "x"}], "MaxLifetimeMs": -1}, "for a group", wire=alice, pick=lambda answer: answer["ErrorCode"])
-    time.sleep(0.5)
+
+    def is_described(hmac):
+        """Kafka hears of its own decision a moment after it has answered."""
+        alice.request("DescribeDelegationToken", 2, {"Owners": None})
+        return any(it["Hmac"] == hmac for it in alice.answer("DescribeDelegationToken", 2)["Tokens"])
+
+    b.until(lambda: is_described(known[3]["Hmac"]))
     code = lambda answer: answer["ErrorCode"]
     for version in (1, 2):
         token = known[version]["Hmac"]
@@ -151,6 +157,7 @@ def tokens(b):
             b.ask("RenewDelegationToken", version, {"Hmac": token, "RenewPeriodMs": 60000}, note, wire=wire, pick=code)
         b.ask("ExpireDelegationToken", version, {"Hmac": token, "ExpiryTimePeriodMs": 30000}, "later", wire=alice, pick=code)
         b.ask("ExpireDelegationToken", version, {"Hmac": token, "ExpiryTimePeriodMs": -1}, "now", wire=alice, pick=code)
+        b.until(lambda: not is_described(token))
         time.sleep(0.5)
         b.ask("ExpireDelegationToken", version, {"Hmac": token, "ExpiryTimePeriodMs": -1}, "twice", wire=alice, pick=code)
         b.ask("RenewDelegationToken", version, {"Hmac": b"other", "RenewPeriodMs": -1}, "unknown", wire=alice, pick=code)
