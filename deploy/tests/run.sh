@@ -22,7 +22,7 @@ names=("$@")
 # Each has_* makes a tool available, or says why it cannot.
 has_packages() {
   local missing=() package
-  for package in "$@"; do dpkg-query -W "$package" > /dev/null 2>&1 || missing+=("$package"); done
+  for package in "$@"; do [ "$(dpkg-query -Wf '${db:Status-Status}' "$package" 2> /dev/null)" = installed ] || missing+=("$package"); done
   [ ${#missing[@]} -gt 0 ] || return 0
   [ "$(id -u)" = 0 ] && command -v apt-get > /dev/null || { echo "not installed, and only root may install them: ${missing[*]}"; return 1; }
   { apt-get update -q; DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "${missing[@]}"; } > "$scratch/apt" 2>&1 || { tail -3 "$scratch/apt"; return 1; }
