@@ -283,13 +283,20 @@ async fn last_stops(shard: &Rc<Shard>) -> Result<Vec<LastStop>, storage::Error> 
 
 /// What earlier runs left: what their logs look like, and what only their commit logs hold.
 async fn prepare_logs(shard: &Rc<Shard>, stops: Vec<LastStop>, epochs: Epochs) -> Result<(), storage::Error> {
-    shard.gather_catalogues(epochs).await?;
+    let gathered = shard.gather_catalogues(epochs).await?;
     let loading = shard.on_every_core(move |shard| {
         let (shard, stops) = (shard.clone(), stops.clone());
         Box::pin(async move { shard.load_catalogues(stops, epochs).await })
     });
     for loaded in loading.await {
         loaded?;
+    }
+    let writing = shard.on_every_core(move |shard| {
+        let (shard, gathered) = (shard.clone(), gathered.clone());
+        Box::pin(async move { shard.rewrite_catalogues(&gathered).await })
+    });
+    for written in writing.await {
+        written?;
     }
     shard.remove_stale_catalogues().await?;
     shard.load_commit_logs().await

@@ -80,21 +80,39 @@ fn seal(broker_epoch: i64, recovery_points: &[u8]) -> Seal {
     Seal { broker_epoch, recovery_points_crc: protocol::crc32c::crc32c(recovery_points) }
 }
 
+/// No reason not to start: only a running broker can make room.
+fn unless_full(written: Result<(), Error>) -> Result<(), Error> {
+    written.or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })
+}
+
 impl Shard {
-    /// Where there are fewer cores than before, each is about to replace a file that has others' entries. Until all have, the file of a
-    /// core that is gone keeps everything.
-    pub(crate) async fn gather_catalogues(&self, epochs: Epochs) -> Result<(), Error> {
-        for home in &self.homes {
+    /// With another count of cores than before, each has to replace a file that has others' entries. Until all have, the file of a core
+    /// that is not there keeps everything. Says for which directories, by their indexes.
+    pub(crate) async fn gather_catalogues(&self, epochs: Epochs) -> Result<Vec<usize>, Error> {
+        let mut gathered = Vec::new();
+        for (at, home) in self.homes.iter().enumerate() {
             let files = home.disk.list("").await.map_err(|error| Error::io("", error))?;
             let cores =
                 files.iter().filter(|it| !it.is_dir).filter_map(|it| catalogue::parse_file_name(&it.name));
-            let Some(core) = cores.max().filter(|core| *core as usize >= self.cores) else { continue };
+            let core = self.cores as u32;
+            if cores.max().is_none_or(|last| last == core - 1) {
+                continue;
+            }
             let directory_id = home.directory_id.get();
             let known = catalogue::read_all(&*home.disk, directory_id, epochs.ours_since).await?;
             let (sequence, seal, epoch) = (known.next_sequence, known.seal, epochs.current);
             let frames: Vec<_> = known.entries.values().map(Frame::new).collect();
-            catalogue::write(&*home.disk, &Header { core, sequence, directory_id, seal, epoch }, &frames)
-                .await?;
+            let header = Header { core, sequence, directory_id, seal, epoch };
+            unless_full(catalogue::write(&*home.disk, &header, &frames).await)?;
+            gathered.push(at);
+        }
+        Ok(gathered)
+    }
+
+    /// Once every core has read what was gathered.
+    pub(crate) async fn rewrite_catalogues(&self, gathered: &[usize]) -> Result<(), Error> {
+        for home in gathered.iter().map(|at| &self.homes[*at]) {
+            unless_full(self.write_catalogue(home, None).await.inspect_err(|_| home.changed.set(true)))?;
         }
         Ok(())
     }
@@ -119,7 +137,6 @@ impl Shard {
                 noted::read(&*home.disk, stop.was_in_order || epochs.kafka_ran_last()).await?;
             self.load_cleaner_offsets(home).await?;
             self.load_high_watermarks(home).await?;
-            let moved = known.cores.iter().any(|core| *core as usize >= self.cores);
             // Also a sign that the directory was used: see `cluster::data_dirs`.
             let is_first = known.cores.is_empty() && self.core == 0;
             for mut entry in known.entries.into_values() {
@@ -129,7 +146,7 @@ impl Shard {
                     lies_in.know(entry);
                 }
             }
-            if moved || is_first {
+            if is_first {
                 self.write_catalogue(home, None).await?;
             }
         }
