@@ -11,30 +11,42 @@ tool() { timeout 60 "$here/kafka.sh" tool "$@"; }
 # page PATTERN    its lines that match, as soon as there is one
 page() {
   local try
-  for try in $(seq 100); do
+  for try in $(seq 300); do
     exec 3<> "/dev/tcp/${http%:*}/${http##*:}" && printf 'GET /metrics HTTP/1.0\r\n\r\n' >&3 && cat <&3 > "$scratch/page"
     exec 3>&-
     grep -E "$1" "$scratch/page" && return
     sleep 0.2
   done
-  echo "nothing like $1 in: $(grep -E '^org_apache_kafka' "$scratch/page" | head -5)"
+  echo "nothing like $1 in: $(grep -E "${1%%\\*}" "$scratch/page")"
   return 1
 }
 
 subscribe() { tool org.apache.kafka.tools.ClientMetricsCommand --bootstrap-server "$address" --alter --name everything --metrics '*' --interval 1000; }
 
-# The last push says how many there were in all.
+# while_running PATTERN CLASS [argument ...]    a Java client does not wait for its last push when it closes, so it stays until it is heard
+while_running() {
+  local pattern=$1 running status
+  shift
+  timeout 90 "$here/kafka.sh" tool "$@" --bootstrap-server "$address" --topic told <&0 > "$scratch/out" &
+  running=$!
+  page "$pattern"
+  status=$?
+  kill "$running" && wait "$running"
+  return $status
+}
+
 producer() {
-  tool org.apache.kafka.tools.ProducerPerformance --topic told --num-records 1000 --record-size 100 --throughput 300 \
-    --producer-props "bootstrap.servers=$address" client.id=java-producer > "$scratch/out" &&
-    page '^org_apache_kafka_producer_record_send_total\{client_id="java-producer",client_instance_id="[^"]{22}"\} 1000\.0$'
+  mkfifo "$scratch/lines"
+  {
+    seq 1000 >&0
+    while_running '^org_apache_kafka_producer_record_send_total\{client_id="java-producer",client_instance_id="[^"]{22}"\} 1000\.0$' \
+      org.apache.kafka.tools.ConsoleProducer --command-property client.id=java-producer
+  } <> "$scratch/lines"
 }
 
 consumer() {
-  printf 'client.id=java-consumer\n' > "$scratch/properties"
-  tool org.apache.kafka.tools.consumer.ConsoleConsumer --bootstrap-server "$address" --topic told --group readers --from-beginning --timeout-ms 4000 \
-    --command-config "$scratch/properties" > "$scratch/out"
-  page '^org_apache_kafka_consumer_fetch_manager_records_consumed_total\{client_id="java-consumer",client_instance_id="[^"]{22}",group_id="readers".*\} 1000\.0$'
+  while_running '^org_apache_kafka_consumer_fetch_manager_records_consumed_total\{client_id="java-consumer",client_instance_id="[^"]{22}",group_id="readers".*\} 1000\.0$' \
+    org.apache.kafka.tools.consumer.ConsoleConsumer --group readers --from-beginning --command-property client.id=java-consumer < /dev/null
 }
 
 librdkafka() {
