@@ -12,7 +12,7 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use reactor::host;
 use storage::disk::{Class, LocalFuture};
-use storage::log::{GivenUp, Log, LogDir, Removal};
+use storage::log::{GivenUp, Log, LogConfig, LogDir, Removal};
 use storage::{Error, catalogue};
 
 pub(crate) mod append;
@@ -29,6 +29,7 @@ pub(crate) mod records;
 pub(crate) mod replica;
 pub(crate) mod settings;
 pub(crate) mod transactions;
+mod waiters;
 
 use crate::promise::{Promise, promise};
 use decision::Decision;
@@ -187,7 +188,7 @@ impl Partition {
     async fn open_log(self: &Rc<Self>, known: Option<catalogue::Entry>) -> Result<Rc<Log>, Error> {
         let known_end = known.as_ref().map_or(0, |known| known.recovery.offset);
         let home = self.home();
-        let config = self.settings.borrow().log_config(&home);
+        let config = self.log_config();
         let (disk, cache) = (home.disk.clone(), home.cache.clone());
         let mut known = known;
         if known.as_ref().is_none_or(|known| known.topic_id != self.dir.topic_id.0)
@@ -342,10 +343,19 @@ impl Partition {
 
     /// The topic's settings changed.
     pub(crate) fn apply_settings(&self, settings: Rc<TopicSettings>) {
-        if let Some(log) = self.log() {
-            log.set_config(settings.log_config(&self.home()));
-        }
         *self.settings.borrow_mut() = settings;
+        self.configure_log();
+    }
+
+    fn configure_log(&self) {
+        if let Some(log) = self.log() {
+            log.set_config(self.log_config());
+        }
+    }
+
+    fn log_config(&self) -> LogConfig {
+        let settings = self.settings.borrow();
+        settings.log_config(&self.home(), settings.is_read_as_it_grows(self.is_led.get(), self.is_alone()))
     }
 
     /// Closes the log, if it was ever opened; what to remember of it then.

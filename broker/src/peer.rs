@@ -213,7 +213,12 @@ impl Peer {
 
     async fn hear_bytes(&self, open: &mut Open, bytes: usize) -> Result<(), PeerError> {
         while open.heard.len() < bytes {
-            open.heard.reserve((bytes - open.heard.len()).clamp(LENGTH_BYTES, READ_BYTES));
+            if open.heard.is_empty() && !open.heard.try_reclaim(READ_BYTES) {
+                // The machine makes room for what comes, and a small answer takes no call of its own.
+                open.heard = BytesMut::new();
+            } else {
+                open.heard.reserve((bytes - open.heard.len()).min(READ_BYTES));
+            }
             let read = open.conn.read(&mut open.heard).await;
             match read {
                 Ok(0) => return Err(self.unreachable("it has closed the connection".to_owned())),

@@ -8,9 +8,10 @@ mod wire;
 
 use std::time::{Duration, Instant};
 
+use protocol::messages::{FetchRequest, FetchResponse, MetadataRequest, MetadataResponse};
 use protocol::records::compression::Codec;
 use started::{Folder, Started};
-use wire::{Wire, batch_of, frame, produce_request};
+use wire::{Wire, batch_of, fetch_request, frame, produce_request};
 
 /// Neighbouring partitions live on different cores.
 const TWO_CORES: &str = "
@@ -79,6 +80,60 @@ fn a_producer_that_waits_for_each_answer_is_served_by_the_core_of_its_partition(
     while broker.connections() != [0, 0] {
         assert!(began.elapsed() < PATIENCE, "the end of a connection that moved is not noticed");
     }
+}
+
+/// The first version that names topics by id, as followers do.
+const FETCH_VERSION: i16 = 13;
+
+/// What a broker with a replica of one partition begins its session with.
+fn first_fetch(wire: &mut Wire, index: i32) -> FetchRequest {
+    let all: MetadataResponse = wire.ask(12, &MetadataRequest { topics: None, ..MetadataRequest::default() });
+    let mut request = FetchRequest { replica_id: 7, session_epoch: 0, ..fetch_request("", index, 0, 1000) };
+    request.topics[0].topic_id = all.topics[0].topic_id;
+    request
+}
+
+fn fetch_in_session(wire: &mut Wire, request: &mut FetchRequest, times: usize) {
+    for _ in 0..times {
+        let answer: FetchResponse = wire.ask(FETCH_VERSION, request);
+        assert!(answer.error_code == 0 && answer.session_id != 0);
+        (request.session_id, request.session_epoch) = (answer.session_id, request.session_epoch + 1);
+        // Cores fall asleep.
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+#[test]
+fn a_follower_is_served_by_the_core_of_its_partitions() {
+    let folder = Folder::new("follow-follower");
+    let (broker, mut follower) = start(&folder, 0);
+    for index in [0, 1] {
+        let mut request = first_fetch(&mut follower, index);
+        let began = Instant::now();
+        loop {
+            let before = core_hops(&broker);
+            fetch_in_session(&mut follower, &mut request, 8);
+            if core_hops(&broker) == before {
+                break;
+            }
+            assert!(began.elapsed() < PATIENCE, "partition {index}: fetches still cross cores");
+        }
+    }
+}
+
+#[test]
+fn a_client_that_leaves_while_its_connection_is_to_move_is_not_waited_for() {
+    let folder = Folder::new("follow-gone");
+    let (broker, mut first) = start(&folder, 0);
+    let mut request = FetchRequest { replica_id: -1, ..first_fetch(&mut first, 0) };
+    fetch_in_session(&mut first, &mut request, 1);
+    // It comes to the other core, and its fourth fetch takes it to the session's.
+    let mut second = Wire::connect(broker.listening()[0]);
+    fetch_in_session(&mut second, &mut request, 3);
+    let patient = FetchRequest { max_wait_ms: i32::MAX, min_bytes: 1, ..request };
+    second.send(&frame(FETCH_VERSION, 1, &patient)).expect("sent");
+    second.finish();
+    assert!(matches!(second.hear(PATIENCE), wire::Heard::Frame(_)), "it still waits");
 }
 
 #[test]

@@ -23,11 +23,11 @@ use storage::disk::LocalFuture;
 
 use super::{Caller, Header, Reason, Reply, Request, Response};
 use crate::partition::read::{Ask, Found, keep};
-use crate::shard::Shard;
 use crate::shard::access::Rights;
 use crate::shard::fetch_sessions::{self, Asked, Key, Plan, Said, Told, TopicRef, Wanted};
 use crate::shard::reads::{Goal, Read, has_enough};
 use crate::shard::throttles::Side;
+use crate::shard::{PartitionId, Shard};
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
     let (header, client_id, body) = (request.header, request.client_id, request.body);
@@ -62,7 +62,8 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         }
         // Who is told of cores has to ask for them.
         let caller = Some(&caller).filter(|it| limits.follower.is_none() && shard.core_nodes(it).is_none());
-        answer(&shard, caller, &header, plan, found).await
+        let home = session_home(&shard, &plan, &limits);
+        answer(&shard, caller, &header, home, plan, found).await
     }))
 }
 
@@ -250,8 +251,9 @@ fn prepare(
     limits: &Limits,
     rack: Option<&str>,
 ) -> (Vec<Found>, Vec<Read>, Vec<usize>) {
-    let mut found = Vec::with_capacity(plan.partitions.len());
-    let (mut reads, mut places) = (Vec::new(), Vec::new());
+    let count = plan.partitions.len();
+    let mut found = Vec::with_capacity(count);
+    let (mut reads, mut places) = (Vec::with_capacity(count), Vec::with_capacity(count));
     let mut may_read = may_read(shard.rights(caller, ApiKey::Fetch), limits);
     for (at, (key, wanted)) in plan.partitions.iter().enumerate() {
         let is_found = match may_read(&key.topic) {
@@ -330,10 +332,11 @@ async fn answer(
     shard: &Rc<Shard>,
     caller: Option<&Caller>,
     header: &Header,
+    home: usize,
     plan: Plan,
     found: Vec<Found>,
 ) -> Reply {
-    let (plan, told) = tell(shard, plan, found.iter().map(said).collect()).await;
+    let (plan, told) = tell(shard, home, plan, found.iter().map(said).collect()).await;
     let mut kept = Vec::with_capacity(found.len());
     for (((key, _), mut found), error) in plan.partitions.iter().zip(found).zip(told.errors) {
         if let Some(error) = error {
@@ -349,9 +352,26 @@ async fn answer(
     }
 }
 
-/// Has the session remember what is said, wherever it lives.
-async fn tell(shard: &Rc<Shard>, plan: Plan, said: Vec<Said>) -> (Plan, Told) {
-    let home = plan.session().map_or(shard.core, |id| fetch_sessions::home(id, shard.cores));
+/// The core where a fetch's session lives, or is to. A core of a follower like this broker asks for partitions of one core here: its
+/// session begins there, and draws the connection after it.
+fn session_home(shard: &Shard, plan: &Plan, limits: &Limits) -> usize {
+    match plan.session() {
+        Some(id) => fetch_sessions::home(id, shard.cores),
+        None if limits.follower.is_none() => shard.core,
+        None => {
+            let owner = |(key, _): &(Key, _)| match key.topic {
+                // It may not be known here yet.
+                TopicRef::Id(topic) => shard.owner(PartitionId { topic, index: key.partition }),
+                TopicRef::Name(_) => shard.core,
+            };
+            let mut owners = plan.partitions.iter().map(owner);
+            owners.next().filter(|first| owners.all(|other| other == *first)).unwrap_or(shard.core)
+        }
+    }
+}
+
+/// Has the session remember what is said.
+async fn tell(shard: &Rc<Shard>, home: usize, plan: Plan, said: Vec<Said>) -> (Plan, Told) {
     let note = move |shard: &Rc<Shard>| {
         let new_id = || (host().random() >> 33) as i32;
         let told = shard.sessions.borrow_mut().answer(&plan, &said, new_id, host().wall_ms());

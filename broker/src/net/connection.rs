@@ -193,7 +193,8 @@ impl Served {
 
     /// The connection, once all its answers are out; None if it has to stay after all.
     async fn release(&self) -> Option<(Socket, Option<Session>)> {
-        self.replies.all_out().await;
+        // Nothing is read meanwhile, and nobody would see the client leave.
+        within(LOOK_EVERY, self.replies.all_out()).await?;
         // Who has to wait does it here.
         let stays = self.replies.has_ended() || self.connection.caller.account.muted_for().is_some();
         if stays { None } else { self.connection.release().ok() }

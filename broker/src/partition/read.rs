@@ -13,6 +13,7 @@ use storage::Error;
 use storage::disk::{Class, LocalFuture};
 use storage::log::{Durable, Log, ReadOutcome, Slices};
 
+use super::waiters::Wait;
 use super::{Partition, error_code};
 
 /// What one partition of a fetch asks for.
@@ -253,14 +254,16 @@ impl Partition {
     /// Resolves when there is more to read than up to `end`, or nothing any more; never if the log fails first.
     pub(crate) fn grown_past(self: &Rc<Self>, end: i64, reader: Reader) -> Growth {
         let partition = self.clone();
-        let waits = self.is_alone() || reader == Reader::Follower;
-        match self.log().filter(|log| waits && self.readable_end(log, reader) <= end) {
-            Some(log) => {
-                let durable = log.durable(log.durable_offset() + 1);
-                Growth::Next { partition, log, end, reader, durable }
-            }
-            None => Growth::Any(partition.grow(end, reader)),
+        let Some(log) = self.log().filter(|log| self.readable_end(log, reader) <= end) else {
+            return Growth::Any(partition.grow(end, reader));
+        };
+        if reader != Reader::Follower
+            && let Some(wait) = self.next_high_watermark(&log)
+        {
+            return Growth::Replicated(wait);
         }
+        let durable = log.durable(log.durable_offset() + 1);
+        Growth::Next { partition, log, end, reader, durable }
     }
 
     fn grow(self: Rc<Self>, end: i64, reader: Reader) -> LocalFuture<'static, ()> {
@@ -295,6 +298,8 @@ pub(crate) enum Growth {
         reader: Reader,
         durable: Durable,
     },
+    /// The high watermark's next move, or the end of this leadership: either is worth a look.
+    Replicated(Wait),
     Any(LocalFuture<'static, ()>),
 }
 
@@ -312,6 +317,7 @@ impl Future for Growth {
         }
         match &mut *self {
             Self::Any(growing) => growing.as_mut().poll(context),
+            Self::Replicated(wait) => Pin::new(wait).poll(context).map(drop),
             Self::Next { .. } => unreachable!("just replaced"),
         }
     }

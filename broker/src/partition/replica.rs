@@ -2,7 +2,6 @@
 //! count have it; a partition that only this broker has needs none of this, and its high watermark is what is on stable storage.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use cluster::metadata::{Image, Partition as Registered};
@@ -12,23 +11,19 @@ use storage::Error;
 use storage::disk::LocalFuture;
 use storage::log::Log;
 
+use super::waiters::{Wait, Waiters};
 use super::{Partition, error_code};
 use crate::patience::now_ms;
-use crate::promise::{Promise, promise};
 
 /// Of a partition that has, or may get, other copies.
 pub(crate) struct Replica {
     role: RefCell<Role>,
     high_watermark: Cell<i64>,
-    /// Those who wait for it, by the offset that it has to reach.
-    waiting: RefCell<BTreeMap<(i64, u64), Waiting>>,
-    next: Cell<u64>,
+    waiters: Rc<Waiters>,
     /// Who may join the replicas in sync.
     image: Rc<RefCell<Image>>,
     lag_max_ms: i64,
 }
-
-type Waiting = Promise<Result<(), ErrorCode>>;
 
 enum Role {
     /// With what is known of the others, once the log is open.
@@ -40,35 +35,6 @@ enum Role {
 }
 
 impl Replica {
-    fn fail_waiting(&self, error: ErrorCode) {
-        for (_, promise) in self.waiting.take() {
-            promise.fulfil(Err(error));
-        }
-    }
-
-    fn tell_waiting(&self) {
-        let high_watermark = self.high_watermark.get();
-        loop {
-            let next = {
-                let mut waiting = self.waiting.borrow_mut();
-                match waiting.first_key_value() {
-                    Some(((offset, _), _)) if *offset <= high_watermark => waiting.pop_first(),
-                    _ => None,
-                }
-            };
-            let Some((_, promise)) = next else { return };
-            promise.fulfil(Ok(()));
-        }
-    }
-
-    fn wait(&self, offset: i64) -> LocalFuture<'static, Result<(), ErrorCode>> {
-        let (promise, promised) = promise();
-        let number = self.next.get();
-        self.next.set(number + 1);
-        self.waiting.borrow_mut().insert((offset, number), promise);
-        Box::pin(promised)
-    }
-
     /// Whether a broker is there and is still the one that fetched.
     fn may_join(&self) -> impl Fn(i32, i64) -> bool {
         let image = self.image.borrow();
@@ -116,9 +82,11 @@ impl Partition {
         let Some(replica) = replica else {
             if !is_led || registered.replicas.len() > 1 {
                 self.replicate(registered, image, lag_max_ms);
+                self.configure_log();
             }
             return;
         };
+        self.configure_log();
         if !is_led {
             // What the leader has said still holds, and it says so only once.
             if was_led {
@@ -132,7 +100,7 @@ impl Partition {
             leadership.follow(registered, now_ms());
         }
         if was_led && (!is_led || is_new_epoch) {
-            replica.fail_waiting(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+            replica.waiters.fail(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         self.advance();
     }
@@ -150,8 +118,7 @@ impl Partition {
         *self.replica.borrow_mut() = Some(Rc::new(Replica {
             role: RefCell::new(role),
             high_watermark: Cell::new(high_watermark),
-            waiting: RefCell::default(),
-            next: Cell::default(),
+            waiters: Rc::default(),
             image: image.clone(),
             lag_max_ms,
         }));
@@ -164,6 +131,8 @@ impl Partition {
     /// The log is open: whoever leads begins to do so.
     pub(super) fn begin_replica(&self, log: &Rc<Log>) {
         let Some(replica) = self.replica.borrow().clone() else { return };
+        // Its role may have changed while it was opened.
+        self.configure_log();
         let noted = self.home().high_watermarks.borrow().get(&self.dir.folder()).copied().unwrap_or(0);
         let known = replica.high_watermark.get().max(noted);
         replica.high_watermark.set(known.clamp(log.start_offset(), log.durable_offset()));
@@ -252,13 +221,20 @@ impl Partition {
     ) -> LocalFuture<'static, Result<(), ErrorCode>> {
         let replica = self.replica.borrow().clone();
         match replica {
-            Some(replica) if self.high_watermark(log) < next_offset => replica.wait(next_offset),
+            Some(replica) if self.high_watermark(log) < next_offset => {
+                Box::pin(replica.waiters.wait(next_offset))
+            }
             Some(_) => Box::pin(std::future::ready(Ok(()))),
             None => {
                 let durable = log.durable(next_offset);
                 Box::pin(async move { durable.await.map_err(|error| error_code(&error)) })
             }
         }
+    }
+
+    /// Resolves when the high watermark moves on. None for a partition that is alone.
+    pub(super) fn next_high_watermark(&self, log: &Log) -> Option<Wait> {
+        Some(self.replica.borrow().as_ref()?.waiters.wait(self.high_watermark(log) + 1))
     }
 
     /// As [`Log::durable`], on all copies that count. Ask in the turn of the append.
@@ -293,9 +269,9 @@ impl Partition {
             Role::Follower { leaders } => (*leaders).min(end).max(before),
         };
         replica.high_watermark.set(now);
-        if replica.high_watermark.get() > before {
-            log.replicated_up_to(replica.high_watermark.get());
-            replica.tell_waiting();
+        if now > before {
+            log.replicated_up_to(now);
+            replica.waiters.advance(now);
         }
     }
 
@@ -382,7 +358,7 @@ impl Partition {
     /// The broker stops, or the partition goes.
     pub(crate) fn end_replica(&self) {
         if let Some(replica) = &*self.replica.borrow() {
-            replica.fail_waiting(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+            replica.waiters.fail(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
     }
 }

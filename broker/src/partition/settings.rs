@@ -17,20 +17,27 @@ const UNPACKED_BYTES_MAX: usize = i32::MAX as usize;
 #[derive(Clone, Debug)]
 pub(crate) struct TopicSettings {
     pub(crate) config: TopicConfig,
-    /// Internal topics are read when the broker starts, not as they grow: their tails would only be in the way of others'.
     is_internal: bool,
+    /// Consumers may be sent to followers.
+    serves_near: bool,
     /// What a produced batch is held against.
     pub(crate) rules: Rules,
 }
 
 impl TopicSettings {
     pub(crate) fn of(image: &Image, config: &Config, topic: &str) -> Self {
+        let serves_near = config.replication.serves_near;
         let config = image.topic_config(topic, config.node_id, &config.statics);
         let rules = rules(&config);
-        Self { config, is_internal: is_internal_topic(topic), rules }
+        Self { config, is_internal: is_internal_topic(topic), serves_near, rules }
     }
 
-    pub(crate) fn log_config(&self, home: &Home) -> LogConfig {
+    /// By consumers or followers. The tail of any other log would only be in the way of theirs.
+    pub(crate) fn is_read_as_it_grows(&self, is_led: bool, is_alone: bool) -> bool {
+        if self.is_internal { is_led && !is_alone } else { is_led || self.serves_near }
+    }
+
+    pub(crate) fn log_config(&self, home: &Home, keeps_tail: bool) -> LogConfig {
         LogConfig {
             segment_bytes: self.config.segment_bytes as u32,
             segment_ms: self.segment_ms(),
@@ -41,7 +48,7 @@ impl TopicSettings {
             durability: home.durability,
             producer_expiry_ms: home.producer_expiry_ms.get(),
             file_delete_delay_ms: self.config.file_delete_delay_ms,
-            keeps_tail: !self.is_internal,
+            keeps_tail,
         }
     }
 

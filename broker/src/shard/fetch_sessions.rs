@@ -1,7 +1,7 @@
 //! Fetch sessions (KIP-227): what a client fetches is remembered, and only what changed is said.
 //!
-//! A session lives on the core of the connection that made it, and its id tells which that is: whoever
-//! comes by another core is served by message.
+//! A session lives on the core of the connection that made it, a follower's with its partitions. Its id tells
+//! where: whoever comes by another core is served by message.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

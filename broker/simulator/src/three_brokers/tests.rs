@@ -227,3 +227,31 @@ fn the_end_of_a_transaction_is_refused_in_words_that_coordinators_know() {
         assert_eq!(end(0, 5, 4), ErrorCode::TRANSACTION_COORDINATOR_FENCED, "{name}");
     }
 }
+
+#[test]
+fn only_who_leads_keeps_new_records_in_memory() {
+    let run = Run::whole(1, &[]);
+    run.elect(2);
+    run.elect(1);
+    run.nodes.iter().for_each(|node| node.disk.reset_counters());
+    assert_eq!(run.produce(100, -1), ErrorCode::NONE);
+    run.world.run_for(Duration::from_secs(1));
+    let asks_disk = |at: usize| {
+        assert!(run.fetch(at).unwrap() > 100);
+        run.nodes[at].disk.counters().bytes_read > 0
+    };
+    assert_eq!([0, 1, 2].map(asks_disk), [false, true, true]);
+}
+
+#[test]
+fn followers_get_commits_and_transactions_from_memory() {
+    let mut run = Run::whole(1, &[]);
+    run.clients.begin(&mut run.random);
+    run.world.run_for(Duration::from_secs(10));
+    run.nodes.iter().for_each(|node| node.disk.reset_counters());
+    run.world.run_for(Duration::from_secs(2));
+    let leader = run.nodes[0].disk.counters();
+    assert!(leader.bytes_written > 0);
+    assert_eq!(leader.bytes_read, 0);
+    run.end();
+}
