@@ -276,8 +276,8 @@ impl Budget {
     }
 }
 
-/// Readers of old data that one log serves at full speed at the same time.
-const WINDOWS_PER_LOG: usize = 4;
+/// Readers of old data share what was read if they are no more windows apart, and the budget has room. They are searched one by one.
+const WINDOWS_PER_LOG: usize = 64;
 
 #[cfg(test)]
 mod tests {
@@ -346,7 +346,7 @@ mod tests {
             cache.keep_window(&windows, chunk(at, at + 1, 0, 100));
         }
         assert!(tails.find(95).is_some());
-        assert!(windows.find_any(19).is_some() && windows.find_any(16).is_some());
-        assert!(windows.find_any(15).is_none());
+        assert!(windows.find_any(19).is_some() && windows.find_any(10).is_some());
+        assert!(windows.find_any(9).is_none());
     }
 }

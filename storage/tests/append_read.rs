@@ -345,6 +345,20 @@ fn readers_from_different_places_come_to_need_the_same_windows() {
 }
 
 #[test]
+fn ten_readers_a_window_apart_have_the_disk_asked_once() {
+    let (world, log) = cold_with(World::new(1), 100, 10, 3000);
+    let entry = world.executor.block_on(log.close()).unwrap();
+    let world = World { cache: Rc::new(TailCache::new(16 << 20)), ..world };
+    let log = world.open(Some(entry));
+    let mut readers = [0; 10];
+    for turn in 1..=20 {
+        for (at, from) in readers.iter_mut().take(turn).enumerate() {
+            assert_eq!(read_next(&world, &log, from), at > 0, "reader {at} in turn {turn}");
+        }
+    }
+}
+
+#[test]
 fn log_closed_in_order_opens_without_touching_the_disk() {
     let world = World::with(1, small_segments());
     let log = world.open(None);

@@ -59,7 +59,8 @@ fn at(class: Class) -> usize {
 
 /// Transfers of each class that may be under way at once: background work leaves the device to appends.
 const DEPTHS: [usize; 3] = [128, 32, 4];
-/// And their bytes: an append waits in the device behind what is there already. Enough to keep a fast one busy.
+/// And their bytes: an append waits in the device behind what is there already. Enough to keep a fast one busy. With a half or a
+/// quarter of the reads, producers beside a consumer that catches up were answered no sooner.
 const BYTES: [usize; 3] = [usize::MAX, 4 << 20, 4 << 20];
 
 #[cfg(test)]
