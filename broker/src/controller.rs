@@ -9,7 +9,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cluster::controller::{Command, Controller as Metadata, Refused, Reply};
-use cluster::metadata::control::KRAFT_VERSION;
 use cluster::metadata::{ApplyError, MetadataRecord};
 use cluster::quota::Mutations;
 use protocol::ids::Uuid;
@@ -48,6 +47,8 @@ pub(crate) const METADATA_NAME: &str = "__cluster_metadata";
 #[derive(Clone)]
 pub(crate) struct Decided {
     pub(crate) records: Arc<[(i64, MetadataRecord)]>,
+    /// The one feature that is in no record.
+    pub(crate) kraft_version: i16,
 }
 
 impl Decided {
@@ -183,7 +184,7 @@ impl Controller {
             term,
             upkeep: Upkeep::begin(disk, log, node.metadata_log, newest).await?,
             directory_id: if quorum.names_voters() { node.metadata_dir } else { Uuid::ZERO },
-            kraft_version: if quorum.names_voters() { KRAFT_VERSION } else { 0 },
+            kraft_version: quorum.level(),
             machine: RefCell::new(machine),
             deciding: Cell::new(false),
             waiting: RefCell::default(),
@@ -199,7 +200,7 @@ impl Controller {
         if !missing.is_empty() {
             records.extend(controller.commit(missing).await?.records.iter().cloned());
         }
-        Ok((Rc::new(controller), Decided { records: records.into() }))
+        Ok((Rc::new(controller), Decided { records: records.into(), kraft_version: quorum.level() }))
     }
 
     /// The epoch in which this run leads the log: above every earlier one, whoever led in it.
@@ -269,7 +270,7 @@ impl Controller {
         for (at, record) in records.iter() {
             machine.apply(record, *at);
         }
-        Ok(Decided { records })
+        Ok(Decided { records, kraft_version: self.kraft_version })
     }
 
     /// To delete topics is the way out of a full disk: what was put by for the next start is given back for it.

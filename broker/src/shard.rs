@@ -132,6 +132,8 @@ pub(crate) struct Shard {
     member: RefCell<Option<Rc<Member>>>,
     /// Core 0: this broker has registered, and may lead.
     is_in_office: Cell<bool>,
+    /// 0 where the controllers are those of the configuration.
+    pub(crate) kraft_version: Cell<i16>,
     /// What other brokers lead, of which this core has copies.
     following: Following,
     /// Of replicas, by side.
@@ -204,6 +206,7 @@ impl Shard {
             controller: RefCell::new(None),
             member: RefCell::new(None),
             is_in_office: Cell::new(false),
+            kraft_version: Cell::new(0),
             following: Following::default(),
             throttles: Default::default(),
             has_replicas: Cell::new(false),

@@ -65,7 +65,8 @@ fn is_meant(shard: &Shard, caller: &Caller, asked: &ApiVersionsRequest) -> bool 
 fn answer(shard: &Rc<Shard>, version: i16) -> ApiVersionsResponse {
     let image = shard.image.borrow();
     let levels = image.features.iter().map(|(name, level)| (name.as_str(), *level));
-    let finalized = levels.chain([(KRAFT_VERSION.name, KRAFT_VERSION.initial)]);
+    let kraft = Some((KRAFT_VERSION.name, shard.kraft_version.get())).filter(|(_, level)| *level > 0);
+    let finalized = levels.chain(kraft);
     let finalized = finalized.map(|(name, level)| FinalizedFeatureKey {
         name: name.to_owned(),
         max_version_level: level,

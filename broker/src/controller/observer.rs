@@ -55,6 +55,7 @@ pub(crate) struct Observer {
     waiting: RefCell<Option<Promise<()>>>,
     /// The offset behind the last record that every core has applied.
     applied: Cell<i64>,
+    kraft_version: Cell<i16>,
     /// In `quorum-state`.
     noted_epoch: Cell<Option<i32>>,
     /// Nobody but Millstream ran on these data since they were last noted.
@@ -135,6 +136,7 @@ impl Observer {
             }),
             waiting: RefCell::default(),
             applied: Cell::new(0),
+            kraft_version: Cell::new(quorum.level()),
             noted_epoch: Cell::new(None),
             is_ours: last.ours_since <= last.epoch,
         }))
@@ -142,6 +144,10 @@ impl Observer {
 
     pub(crate) fn active(&self) -> &Rc<ActiveController> {
         &self.active
+    }
+
+    pub(crate) fn kraft_version(&self) -> i16 {
+        self.kraft_version.get()
     }
 
     pub(crate) fn is_ours(&self) -> bool {
@@ -346,6 +352,7 @@ impl Observer {
             let stamp = Stamp { leader_epoch: -1, log_append_time: None, offsets: Offsets::Keep };
             let appended = self.log.append(batch.bytes(), stamp, host().wall_ms());
             appended.map_err(storage::log::AppendError::into_storage)?;
+            self.kraft_version.set(self.kraft_version.get().max(history.quorum.level()));
             self.upkeep.note_appended(batch.bytes().len());
         }
         Ok(())

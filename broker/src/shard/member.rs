@@ -232,7 +232,7 @@ impl Shard {
             };
             observer.note_applied(next_offset);
             if !observer.has_more() {
-                return Decided { records: all.into() };
+                return Decided { records: all.into(), kraft_version: observer.kraft_version() };
             }
         }
     }
@@ -251,7 +251,8 @@ impl Shard {
             for records in
                 records.split_inclusive(|(_, record)| may_remove_replica(record, self.config.node_id))
             {
-                self.publish(Decided { records: records.into() }).await;
+                let kraft_version = observer.kraft_version();
+                self.publish(Decided { records: records.into(), kraft_version }).await;
             }
             observer.note_applied(next_offset);
         }

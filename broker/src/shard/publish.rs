@@ -177,6 +177,7 @@ impl Shard {
     /// As `publish`, of what an earlier run decided and did.
     pub(crate) async fn publish_replayed(self: &Rc<Self>, replayed: Decided) {
         self.on_every_core(move |shard| {
+            shard.kraft_version.set(replayed.kraft_version);
             let mut changed = Changed::default();
             for (at, record) in replayed.records.iter() {
                 shard.apply_one(record, *at);
@@ -191,6 +192,7 @@ impl Shard {
     /// Applies records to this core's image, and what they mean for its partitions. What to wait for until the folders
     /// of removed ones are out of the way.
     fn apply(self: &Rc<Self>, decided: &Decided) -> Vec<Promised<()>> {
+        self.kraft_version.set(decided.kraft_version);
         let (mut gone, mut changed) = (Vec::new(), Changed::default());
         let mut going = Vec::new();
         for (at, record) in decided.records.iter() {

@@ -118,6 +118,7 @@ def quorum(operator):
 
 
 def features(operator):
+    soon(lambda: re.findall(r"kraft.version.*FinalizedVersionLevel: (\d+)", operator.kafka("FeatureCommand", "describe")), ["1"], "the quorum's level")
     holds(operator.kafka("FeatureCommand", "disable", "--feature", "streams.version"), "streams.version was disabled")
     soon(lambda: re.findall(r"streams.version.*FinalizedVersionLevel: (\d+)", operator.kafka("FeatureCommand", "describe")), ["0"], "the level")
 

@@ -66,6 +66,11 @@ impl Quorum {
         self.voters.is_some()
     }
 
+    /// The level of the feature `kraft.version`. It never goes down.
+    pub fn level(&self) -> i16 {
+        if self.names_voters() { KRAFT_VERSION } else { 0 }
+    }
+
     /// What is to be written if a voter has its log in another directory than was said: Apache Kafka would wait there for a
     /// leader for ever.
     pub fn moved(&self, id: i32, directory_id: Uuid) -> Option<ControlRecord> {

@@ -5,8 +5,9 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol::messages::{
-    ConfigRecord, DeleteRecordsRequest, DeleteRecordsResponse, FetchResponse, Message, PartitionChangeRecord,
-    ProduceRequest, ProduceResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+    ApiVersionsRequest, ApiVersionsResponse, ConfigRecord, DeleteRecordsRequest, DeleteRecordsResponse,
+    FetchResponse, Message, PartitionChangeRecord, ProduceRequest, ProduceResponse, WriteTxnMarkersRequest,
+    WriteTxnMarkersResponse,
 };
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
@@ -254,4 +255,13 @@ fn followers_get_commits_and_transactions_from_memory() {
     assert!(leader.bytes_written > 0);
     assert_eq!(leader.bytes_read, 0);
     run.end();
+}
+
+#[test]
+fn a_quorum_whose_log_names_no_voters_has_no_kraft_version() {
+    let (client_software_name, client_software_version) = ("test".to_owned(), "1".to_owned());
+    let request = ApiVersionsRequest { client_software_name, client_software_version, ..Default::default() };
+    let answer: ApiVersionsResponse = Run::whole(1, &[]).ask(0, 3, request);
+    let is_finalized = |name: &str| answer.finalized_features.iter().any(|feature| feature.name == name);
+    assert!(is_finalized("metadata.version") && !is_finalized("kraft.version"));
 }

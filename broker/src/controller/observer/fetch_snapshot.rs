@@ -33,6 +33,7 @@ impl Observer {
         let mut image = Image::new(&*self.cluster_id);
         let mut history = History::new(|record, at| Ok(image.apply(&record, at)?));
         history.snapshot(&*self.disk, id).await?;
+        self.kraft_version.set(history.quorum.level());
         drop(history);
         // Order: the snapshot is there before the log that it replaces goes.
         self.log.restart_at(id.offset).await?;
