@@ -54,7 +54,7 @@ done
 for page in report.html report.md figures.csv; do
   "$bench" report "$results" "$results"/{paced,small,durable,catch-up,sweep,recovery} --output "$results/$page" || troubles=$((troubles + 1))
 done
-"$bench" report "$results/paced" --output "$results/latency.svg" || troubles=$((troubles + 1))
+"$bench" report "$results/durable" --output "$results/latency.svg" || troubles=$((troubles + 1))
 # What brokers said is of no use where every run went well.
 find "$results" -name '*.log' -delete
 echo "$((SECONDS / 60)) min $((SECONDS % 60)) s, $troubles parts with trouble; the page is $results/report.html"
