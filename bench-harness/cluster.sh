@@ -4,6 +4,7 @@
 #   bench-harness/cluster.sh RESULTS [SCRATCH [compare's arguments ...]]      SCRATCH: on the disk to measure; target/cluster if not said
 #
 # What is counted are the brokers, not the controllers. Millstream flushes before a record counts, Kafka as by default does not.
+# WARM_SECONDS: how long Kafka has the load before anything is measured; 180 if not said. Three JVMs on few CPUs compile for minutes.
 # MILLSTREAM_BIN, BENCH_BIN: the release builds of this tree if not said. KAFKA_LIB: jars of Apache Kafka; else they are fetched.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -76,6 +77,10 @@ for make in millstream kafka; do
     nodes+=($!) pids=$pids+$!
   done
   for node in 1 2 3; do answers $((port + node)); done
+  if [ $make = kafka ]; then
+    # Whether this run would count is of no interest.
+    "$bench" run replicated --bootstrap "127.0.0.1:$((port + 1))" --duration "${WARM_SECONDS:-180}s" || true
+  fi
   fsync=os
   [ $make = kafka ] || fsync=every-ack
   targets+=(--target "external,label=three-$make,fsync=$fsync,bootstrap=127.0.0.1:$((port + 1)),pid=${pids#+},data=$folder")
