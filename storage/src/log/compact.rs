@@ -1,11 +1,7 @@
 //! Compact: goes through sealed segments, writes what is left of them into new ones, and puts those in their place.
-//!
-//! New files are written as `.cleaned`. Once they are on stable storage, [`COMPACTED`] says so, and from then on the new
-//! ones count, whatever happens: they are renamed to `.swap`, the old ones lose their names, and `.swap` becomes the
-//! final name. A start goes on where a crash has interrupted this (`recovery/swaps.rs`).
-//!
-//! Whoever reads an old file goes on reading it. Nobody opens one while names change, and who looked meanwhile looks
-//! again.
+
+mod swap;
+mod windows;
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -14,25 +10,23 @@ use std::sync::{Arc, Mutex};
 use std::task::Poll;
 
 use bytes::Bytes;
-use protocol::records::batch::{BatchError, BatchView, HEADER_BYTES, LENGTH_OVERHEAD_BYTES};
 use protocol::records::compression::Decompressor;
-use protocol::records::old::Entry;
 
-use super::remove::{Aside, FILES};
-use super::upkeep::Turn;
+pub(super) use self::swap::Gate;
+use self::windows::{Windows, walk};
+use super::remove::FILES;
 use super::{Log, State, read_aborted};
 use crate::Error;
-use crate::checkpoint::{CompactedSegment, parse_compacted, print_compacted, read_whole, write_atomically};
 use crate::compaction::key_offsets::KeyOffsets;
 use crate::compaction::made::{EncodedIndexes, Made};
 use crate::compaction::rewrite::{Gather, Rewrite, last_written};
 use crate::compaction::transactions::Transactions;
 use crate::compaction::{Compacted, Facts, Job, Means, Source, Task, groups};
-use crate::disk::{BLOCK_BYTES, Class, File, LocalFuture, Mode, Sync};
-use crate::format::{CLEANED, COMPACTED, COMPACTED_BYTES_MAX, Damage, SWAP, SegmentFile};
+use crate::disk::{Class, File, LocalFuture, Mode, Sync};
+use crate::format::{CLEANED, SegmentFile};
 use crate::recovery::scan::first_timestamp;
+use crate::segment::Segment;
 use crate::segment::aborted_index::AbortedTransaction;
-use crate::segment::{Latest, Segment};
 
 impl Log {
     /// What whoever decides about compaction has to know.
@@ -346,120 +340,6 @@ impl Compaction<'_> {
     }
 }
 
-impl Log {
-    /// The new segment takes the place of the old ones. What fails before it is known to count leaves the old ones;
-    /// what fails later fences the log, and the next opening goes on from there.
-    async fn put_in_place(
-        &self,
-        group: &[Source],
-        bytes: u32,
-        latest: Latest,
-        now_ms: i64,
-    ) -> Result<(), Error> {
-        let is_free = || !self.state.borrow().is_in_upkeep || self.may_compact().is_err();
-        self.waiting.until(is_free).await;
-        self.may_compact()?;
-        let _turn = Turn::begin(self);
-        self.state.borrow_mut().begin_replacing(group)?;
-        let replacing = Replacing { log: self };
-        let new = Segment::sealed(group[0].base_offset, bytes, latest);
-        let lines = self.journal_with(group, &new).await?;
-        if let Err(error) = self.write_journal(&lines).await {
-            // Whether it counts nobody knows, unless nothing has changed.
-            if self.read_journal().await.is_ok_and(|found| found != lines) && error.is_full() {
-                return Err(error);
-            }
-            self.fence(&error);
-            return Err(error);
-        }
-        let swapped = self.swap(group, new, now_ms).await;
-        swapped.inspect_err(|error| self.fence(error))?;
-        drop(replacing);
-        self.state.borrow_mut().doom_segments(now_ms);
-        let done: Vec<CompactedSegment> =
-            lines.iter().map(|line| CompactedSegment { is_pending: false, ..*line }).collect();
-        self.write_journal(&done).await
-    }
-
-    /// Names first, then what readers see.
-    async fn swap(&self, group: &[Source], new: Segment, now_ms: i64) -> Result<(), Error> {
-        let base_offset = group[0].base_offset;
-        let _gate = Gate::close(self);
-        self.rename_all(base_offset, CLEANED, SWAP).await?;
-        for old in &group[1..] {
-            self.take_names_of(old.base_offset).await?;
-        }
-        self.rename_all(base_offset, SWAP, "").await?;
-        let folder = self.dir.folder();
-        self.disk.sync_dir(&folder).await.map_err(|error| Error::io(&folder, error))?;
-        let due_ms = now_ms.saturating_add(self.config().file_delete_delay_ms);
-        let mut state = self.state.borrow_mut();
-        state.replace(group, new);
-        state.aside.extend(group[1..].iter().map(|old| Aside { base_offset: old.base_offset, due_ms }));
-        let end = group[group.len() - 1].next_offset;
-        self.cache.forget_before(&self.tails, &self.windows, end);
-        self.forget_ahead();
-        Ok(())
-    }
-
-    /// The log comes last: as long as it is not there, there is nothing.
-    async fn rename_all(&self, base_offset: i64, from: &str, to: &str) -> Result<(), Error> {
-        for file in
-            [SegmentFile::AbortedIndex, SegmentFile::TimeIndex, SegmentFile::OffsetIndex, SegmentFile::Log]
-        {
-            let path = self.path(base_offset, file);
-            match self.disk.rename(&format!("{path}{from}"), &format!("{path}{to}")).await {
-                Err(error)
-                    if error.kind() == std::io::ErrorKind::NotFound && file == SegmentFile::AbortedIndex => {}
-                renamed => renamed.map_err(|error| Error::io(&path, error))?,
-            }
-        }
-        Ok(())
-    }
-
-    /// Lines of segments that are still there, and the new one.
-    async fn journal_with(&self, group: &[Source], new: &Segment) -> Result<Vec<CompactedSegment>, Error> {
-        let (base_offset, next_offset) = (group[0].base_offset, group[group.len() - 1].next_offset);
-        let mut lines = self.read_journal().await?;
-        let state = self.state.borrow();
-        lines.retain(|line| {
-            let is_replaced = (base_offset..next_offset).contains(&line.base_offset);
-            !is_replaced && state.segment(line.base_offset).is_some()
-        });
-        lines.push(CompactedSegment {
-            base_offset,
-            next_offset,
-            bytes: new.bytes,
-            max_timestamp: new.latest.timestamp,
-            offset_of_max_timestamp: new.latest.offset,
-            is_pending: true,
-        });
-        lines.sort_unstable_by_key(|line| line.base_offset);
-        Ok(lines)
-    }
-
-    /// What begins or ends beyond `offset` is cut back, and no longer what compaction has made.
-    pub(super) async fn disown_compacted(&self, offset: i64) -> Result<(), Error> {
-        let mut lines = self.read_journal().await?;
-        let count = lines.len();
-        lines.retain(|line| line.next_offset <= offset);
-        if lines.len() == count { Ok(()) } else { self.write_journal(&lines).await }
-    }
-
-    async fn read_journal(&self) -> Result<Vec<CompactedSegment>, Error> {
-        let path = format!("{}/{COMPACTED}", self.dir.folder());
-        let Some(bytes) = read_whole(&*self.disk, &path, COMPACTED_BYTES_MAX).await? else {
-            return Ok(Vec::new());
-        };
-        parse_compacted(&bytes).map_err(|damage| damage.at(&path))
-    }
-
-    async fn write_journal(&self, lines: &[CompactedSegment]) -> Result<(), Error> {
-        let path = format!("{}/{COMPACTED}", self.dir.folder());
-        write_atomically(&*self.disk, &path, print_compacted(lines)).await
-    }
-}
-
 impl State {
     /// Where the first segment begins that still changes.
     fn sealed_end(&self) -> i64 {
@@ -478,196 +358,6 @@ impl State {
         };
         pairs.map(source).collect()
     }
-
-    /// From now on none of these leaves the log on its own. Fails if one has.
-    fn begin_replacing(&mut self, group: &[Source]) -> Result<(), Error> {
-        if let Some(gone) = group.iter().find(|source| self.segment(source.base_offset).is_none()) {
-            let (start, end) = (self.start_offset, self.end_offset);
-            return Err(Error::OutOfRange { offset: gone.base_offset, start, end });
-        }
-        self.is_replacing = true;
-        Ok(())
-    }
-
-    fn replace(&mut self, group: &[Source], new: Segment) {
-        let from = self.segments.partition_point(|segment| segment.base_offset < group[0].base_offset);
-        let to = from + group.len();
-        assert!(
-            self.segments[from..to]
-                .iter()
-                .zip(group)
-                .all(|(segment, old)| segment.base_offset == old.base_offset),
-            "nothing leaves the log while it is replaced"
-        );
-        for old in group {
-            self.readers.forget(old.base_offset);
-        }
-        self.segments.splice(from..to, [new]);
-        self.first_open -= group.len() - 1;
-    }
-}
-
-/// While it is there, no segment leaves the log.
-struct Replacing<'a> {
-    log: &'a Log,
-}
-
-impl Drop for Replacing<'_> {
-    fn drop(&mut self) {
-        self.log.state.borrow_mut().is_replacing = false;
-    }
-}
-
-/// While it is closed, nobody opens a sealed segment; who did before notices.
-pub(super) struct Gate<'a> {
-    log: &'a Log,
-}
-
-impl<'a> Gate<'a> {
-    pub(super) fn close(log: &'a Log) -> Self {
-        let mut state = log.state.borrow_mut();
-        state.is_swapping = true;
-        state.swaps += 1;
-        Self { log }
-    }
-}
-
-impl Drop for Gate<'_> {
-    fn drop(&mut self) {
-        {
-            let mut state = self.log.state.borrow_mut();
-            state.is_swapping = false;
-            state.swaps += 1;
-        }
-        self.log.waiting.wake_idle();
-    }
-}
-
-/// An old segment, read from front to back.
-struct Windows {
-    file: Rc<dyn File>,
-    path: String,
-    position: u32,
-    end: u32,
-    /// No batch begins earlier.
-    expected: i64,
-    next_offset: i64,
-    read_bytes: usize,
-}
-
-impl Windows {
-    async fn open(log: &Log, source: Source) -> Result<Self, Error> {
-        let path = log.path(source.base_offset, SegmentFile::Log);
-        let file = log.disk.open(&path, Mode::Direct).await.map_err(|error| Error::opening(&path, error))?;
-        Ok(Self {
-            file,
-            path,
-            position: 0,
-            end: source.bytes,
-            expected: source.base_offset,
-            next_offset: source.next_offset,
-            read_bytes: READ_BYTES,
-        })
-    }
-
-    /// Begins with a batch, and holds at least one whole. None: that was all.
-    async fn next(&mut self) -> Result<Option<Bytes>, Error> {
-        if self.position >= self.end {
-            return Ok(None);
-        }
-        let head = self.position % BLOCK_BYTES as u32;
-        let wanted = self.read_bytes.min((self.end - self.position) as usize) + head as usize;
-        let start = u64::from(self.position - head);
-        let read = self.file.read_at(start, wanted, Class::Background).await;
-        let read = read.map_err(|error| Error::io(&self.path, error))?;
-        if read.len() < wanted {
-            let found = format!("the file ends where {} bytes were flushed", self.end);
-            return Err(Damage::new(start as usize + read.len(), found).at(&self.path));
-        }
-        Ok(Some(read.slice(head as usize..wanted)))
-    }
-
-    fn advance(&mut self, walked: &Walked) -> Result<(), Error> {
-        self.position += u32::try_from(walked.bytes).expect("a part of a segment");
-        self.expected = walked.next_offset;
-        self.read_bytes = READ_BYTES.max(walked.wanted);
-        let left = (self.end - self.position) as usize;
-        let found = match &walked.found {
-            Some(found) => Some(found.clone()),
-            None if walked.wanted > left => {
-                Some(format!("a batch of {} bytes where {left} are left", walked.wanted))
-            }
-            None if walked.next_offset > self.next_offset => {
-                Some(format!("offsets up to {} where {} is next", walked.next_offset, self.next_offset))
-            }
-            None => None,
-        };
-        found.map_or(Ok(()), |found| Err(Damage::new(self.position as usize, found).at(&self.path)))
-    }
-}
-
-/// How far a window was gone through.
-struct Walked {
-    /// Of whole batches.
-    bytes: usize,
-    /// What has to be read at once to have the next batch whole; 0: all was whole.
-    wanted: usize,
-    next_offset: i64,
-    /// Enough was seen.
-    is_stopped: bool,
-    found: Option<String>,
-}
-
-/// Shows whole and sound batches to `each`, until it returns true.
-fn walk(
-    window: &[u8],
-    expected: i64,
-    mut each: impl FnMut(&BatchView<'_>) -> Result<bool, String>,
-) -> Walked {
-    let mut walked = Walked { bytes: 0, wanted: 0, next_offset: expected, is_stopped: false, found: None };
-    while walked.bytes < window.len() && !walked.is_stopped {
-        let rest = &window[walked.bytes..];
-        match Entry::parse(rest) {
-            Ok(entry) => {
-                let batch = entry.batch();
-                match check(&batch, walked.next_offset).and_then(|()| each(&batch)) {
-                    Ok(is_enough) => {
-                        walked.is_stopped = is_enough;
-                        walked.bytes += entry.stored().len();
-                        walked.next_offset = batch.next_offset();
-                    }
-                    Err(found) => {
-                        walked.found = Some(found);
-                        break;
-                    }
-                }
-            }
-            Err(BatchError::TooShort) => {
-                walked.wanted = whole_bytes(rest);
-                break;
-            }
-            Err(error) => {
-                walked.found = Some(error.to_string());
-                break;
-            }
-        }
-    }
-    walked
-}
-
-fn check(batch: &BatchView<'_>, expected: i64) -> Result<(), String> {
-    batch.verify_crc().map_err(|error| error.to_string())?;
-    if batch.base_offset() < expected || batch.last_offset() < batch.base_offset() {
-        return Err(format!("offset {} where {expected} is next", batch.base_offset()));
-    }
-    Ok(())
-}
-
-/// How long the batch here is, if enough of it is there to say.
-fn whole_bytes(rest: &[u8]) -> usize {
-    let length = rest.get(LENGTH_OVERHEAD_BYTES - 4..LENGTH_OVERHEAD_BYTES);
-    let length = length.map_or(0, |length| i32::from_be_bytes(length.try_into().expect("four bytes")));
-    (LENGTH_OVERHEAD_BYTES + usize::try_from(length).unwrap_or(0)).max(HEADER_BYTES)
 }
 
 /// A new segment's file.
@@ -706,6 +396,3 @@ impl Target {
         self.file.sync().await.map_err(failed)
     }
 }
-
-/// Bytes per read: some milliseconds of work.
-const READ_BYTES: usize = 1 << 20;

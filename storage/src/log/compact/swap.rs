@@ -1,0 +1,196 @@
+//! A compacted segment takes the place of those that it was made of.
+//!
+//! New files are written as `.cleaned`. Once they are on stable storage, [`COMPACTED`] says so, and from then on the new
+//! ones count, whatever happens: they are renamed to `.swap`, the old ones lose their names, and `.swap` becomes the
+//! final name. A start goes on where a crash has interrupted this (`recovery/swaps.rs`).
+//!
+//! Whoever reads an old file goes on reading it. Nobody opens one while names change, and who looked meanwhile looks
+//! again.
+
+use crate::Error;
+use crate::checkpoint::{CompactedSegment, parse_compacted, print_compacted, read_whole, write_atomically};
+use crate::compaction::Source;
+use crate::format::{CLEANED, COMPACTED, COMPACTED_BYTES_MAX, SWAP, SegmentFile};
+use crate::log::remove::Aside;
+use crate::log::upkeep::Turn;
+use crate::log::{Log, State};
+use crate::segment::{Latest, Segment};
+
+impl Log {
+    /// The new segment takes the place of the old ones. What fails before it is known to count leaves the old ones;
+    /// what fails later fences the log, and the next opening goes on from there.
+    pub(super) async fn put_in_place(
+        &self,
+        group: &[Source],
+        bytes: u32,
+        latest: Latest,
+        now_ms: i64,
+    ) -> Result<(), Error> {
+        let is_free = || !self.state.borrow().is_in_upkeep || self.may_compact().is_err();
+        self.waiting.until(is_free).await;
+        self.may_compact()?;
+        let _turn = Turn::begin(self);
+        self.state.borrow_mut().begin_replacing(group)?;
+        let replacing = Replacing { log: self };
+        let new = Segment::sealed(group[0].base_offset, bytes, latest);
+        let lines = self.journal_with(group, &new).await?;
+        if let Err(error) = self.write_journal(&lines).await {
+            // Whether it counts nobody knows, unless nothing has changed.
+            if self.read_journal().await.is_ok_and(|found| found != lines) && error.is_full() {
+                return Err(error);
+            }
+            self.fence(&error);
+            return Err(error);
+        }
+        let swapped = self.swap(group, new, now_ms).await;
+        swapped.inspect_err(|error| self.fence(error))?;
+        drop(replacing);
+        self.state.borrow_mut().doom_segments(now_ms);
+        let done: Vec<CompactedSegment> =
+            lines.iter().map(|line| CompactedSegment { is_pending: false, ..*line }).collect();
+        self.write_journal(&done).await
+    }
+
+    /// Names first, then what readers see.
+    async fn swap(&self, group: &[Source], new: Segment, now_ms: i64) -> Result<(), Error> {
+        let base_offset = group[0].base_offset;
+        let _gate = Gate::close(self);
+        self.rename_all(base_offset, CLEANED, SWAP).await?;
+        for old in &group[1..] {
+            self.take_names_of(old.base_offset).await?;
+        }
+        self.rename_all(base_offset, SWAP, "").await?;
+        let folder = self.dir.folder();
+        self.disk.sync_dir(&folder).await.map_err(|error| Error::io(&folder, error))?;
+        let due_ms = now_ms.saturating_add(self.config().file_delete_delay_ms);
+        let mut state = self.state.borrow_mut();
+        state.replace(group, new);
+        state.aside.extend(group[1..].iter().map(|old| Aside { base_offset: old.base_offset, due_ms }));
+        let end = group[group.len() - 1].next_offset;
+        self.cache.forget_before(&self.tails, &self.windows, end);
+        self.forget_ahead();
+        Ok(())
+    }
+
+    /// The log comes last: as long as it is not there, there is nothing.
+    async fn rename_all(&self, base_offset: i64, from: &str, to: &str) -> Result<(), Error> {
+        for file in
+            [SegmentFile::AbortedIndex, SegmentFile::TimeIndex, SegmentFile::OffsetIndex, SegmentFile::Log]
+        {
+            let path = self.path(base_offset, file);
+            match self.disk.rename(&format!("{path}{from}"), &format!("{path}{to}")).await {
+                Err(error)
+                    if error.kind() == std::io::ErrorKind::NotFound && file == SegmentFile::AbortedIndex => {}
+                renamed => renamed.map_err(|error| Error::io(&path, error))?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Lines of segments that are still there, and the new one.
+    async fn journal_with(&self, group: &[Source], new: &Segment) -> Result<Vec<CompactedSegment>, Error> {
+        let (base_offset, next_offset) = (group[0].base_offset, group[group.len() - 1].next_offset);
+        let mut lines = self.read_journal().await?;
+        let state = self.state.borrow();
+        lines.retain(|line| {
+            let is_replaced = (base_offset..next_offset).contains(&line.base_offset);
+            !is_replaced && state.segment(line.base_offset).is_some()
+        });
+        lines.push(CompactedSegment {
+            base_offset,
+            next_offset,
+            bytes: new.bytes,
+            max_timestamp: new.latest.timestamp,
+            offset_of_max_timestamp: new.latest.offset,
+            is_pending: true,
+        });
+        lines.sort_unstable_by_key(|line| line.base_offset);
+        Ok(lines)
+    }
+
+    /// What begins or ends beyond `offset` is cut back, and no longer what compaction has made.
+    pub(in crate::log) async fn disown_compacted(&self, offset: i64) -> Result<(), Error> {
+        let mut lines = self.read_journal().await?;
+        let count = lines.len();
+        lines.retain(|line| line.next_offset <= offset);
+        if lines.len() == count { Ok(()) } else { self.write_journal(&lines).await }
+    }
+
+    pub(super) async fn read_journal(&self) -> Result<Vec<CompactedSegment>, Error> {
+        let path = format!("{}/{COMPACTED}", self.dir.folder());
+        let Some(bytes) = read_whole(&*self.disk, &path, COMPACTED_BYTES_MAX).await? else {
+            return Ok(Vec::new());
+        };
+        parse_compacted(&bytes).map_err(|damage| damage.at(&path))
+    }
+
+    pub(super) async fn write_journal(&self, lines: &[CompactedSegment]) -> Result<(), Error> {
+        let path = format!("{}/{COMPACTED}", self.dir.folder());
+        write_atomically(&*self.disk, &path, print_compacted(lines)).await
+    }
+}
+
+impl State {
+    /// From now on none of these leaves the log on its own. Fails if one has.
+    fn begin_replacing(&mut self, group: &[Source]) -> Result<(), Error> {
+        if let Some(gone) = group.iter().find(|source| self.segment(source.base_offset).is_none()) {
+            let (start, end) = (self.start_offset, self.end_offset);
+            return Err(Error::OutOfRange { offset: gone.base_offset, start, end });
+        }
+        self.is_replacing = true;
+        Ok(())
+    }
+
+    fn replace(&mut self, group: &[Source], new: Segment) {
+        let from = self.segments.partition_point(|segment| segment.base_offset < group[0].base_offset);
+        let to = from + group.len();
+        assert!(
+            self.segments[from..to]
+                .iter()
+                .zip(group)
+                .all(|(segment, old)| segment.base_offset == old.base_offset),
+            "nothing leaves the log while it is replaced"
+        );
+        for old in group {
+            self.readers.forget(old.base_offset);
+        }
+        self.segments.splice(from..to, [new]);
+        self.first_open -= group.len() - 1;
+    }
+}
+
+/// While it is there, no segment leaves the log.
+struct Replacing<'a> {
+    log: &'a Log,
+}
+
+impl Drop for Replacing<'_> {
+    fn drop(&mut self) {
+        self.log.state.borrow_mut().is_replacing = false;
+    }
+}
+
+/// While it is closed, nobody opens a sealed segment; who did before notices.
+pub(in crate::log) struct Gate<'a> {
+    log: &'a Log,
+}
+
+impl<'a> Gate<'a> {
+    pub(in crate::log) fn close(log: &'a Log) -> Self {
+        let mut state = log.state.borrow_mut();
+        state.is_swapping = true;
+        state.swaps += 1;
+        Self { log }
+    }
+}
+
+impl Drop for Gate<'_> {
+    fn drop(&mut self) {
+        {
+            let mut state = self.log.state.borrow_mut();
+            state.is_swapping = false;
+            state.swaps += 1;
+        }
+        self.log.waiting.wake_idle();
+    }
+}

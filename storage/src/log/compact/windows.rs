@@ -1,0 +1,143 @@
+//! How compaction reads an old segment: a window at a time, and of that the batches that are whole and sound.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use protocol::records::batch::{BatchError, BatchView, HEADER_BYTES, LENGTH_OVERHEAD_BYTES};
+use protocol::records::old::Entry;
+
+use crate::Error;
+use crate::compaction::Source;
+use crate::disk::{BLOCK_BYTES, Class, File, Mode};
+use crate::format::{Damage, SegmentFile};
+use crate::log::Log;
+
+/// An old segment, read from front to back.
+pub(super) struct Windows {
+    file: Rc<dyn File>,
+    path: String,
+    position: u32,
+    end: u32,
+    /// No batch begins earlier.
+    pub(super) expected: i64,
+    next_offset: i64,
+    read_bytes: usize,
+}
+
+impl Windows {
+    pub(super) async fn open(log: &Log, source: Source) -> Result<Self, Error> {
+        let path = log.path(source.base_offset, SegmentFile::Log);
+        let file = log.disk.open(&path, Mode::Direct).await.map_err(|error| Error::opening(&path, error))?;
+        Ok(Self {
+            file,
+            path,
+            position: 0,
+            end: source.bytes,
+            expected: source.base_offset,
+            next_offset: source.next_offset,
+            read_bytes: READ_BYTES,
+        })
+    }
+
+    /// Begins with a batch, and holds at least one whole. None: that was all.
+    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        if self.position >= self.end {
+            return Ok(None);
+        }
+        let head = self.position % BLOCK_BYTES as u32;
+        let wanted = self.read_bytes.min((self.end - self.position) as usize) + head as usize;
+        let start = u64::from(self.position - head);
+        let read = self.file.read_at(start, wanted, Class::Background).await;
+        let read = read.map_err(|error| Error::io(&self.path, error))?;
+        if read.len() < wanted {
+            let found = format!("the file ends where {} bytes were flushed", self.end);
+            return Err(Damage::new(start as usize + read.len(), found).at(&self.path));
+        }
+        Ok(Some(read.slice(head as usize..wanted)))
+    }
+
+    pub(super) fn advance(&mut self, walked: &Walked) -> Result<(), Error> {
+        self.position += u32::try_from(walked.bytes).expect("a part of a segment");
+        self.expected = walked.next_offset;
+        self.read_bytes = READ_BYTES.max(walked.wanted);
+        let left = (self.end - self.position) as usize;
+        let found = match &walked.found {
+            Some(found) => Some(found.clone()),
+            None if walked.wanted > left => {
+                Some(format!("a batch of {} bytes where {left} are left", walked.wanted))
+            }
+            None if walked.next_offset > self.next_offset => {
+                Some(format!("offsets up to {} where {} is next", walked.next_offset, self.next_offset))
+            }
+            None => None,
+        };
+        found.map_or(Ok(()), |found| Err(Damage::new(self.position as usize, found).at(&self.path)))
+    }
+}
+
+/// How far a window was gone through.
+pub(super) struct Walked {
+    /// Of whole batches.
+    bytes: usize,
+    /// What has to be read at once to have the next batch whole; 0: all was whole.
+    wanted: usize,
+    next_offset: i64,
+    /// Enough was seen.
+    pub(super) is_stopped: bool,
+    found: Option<String>,
+}
+
+/// Shows whole and sound batches to `each`, until it returns true.
+pub(super) fn walk(
+    window: &[u8],
+    expected: i64,
+    mut each: impl FnMut(&BatchView<'_>) -> Result<bool, String>,
+) -> Walked {
+    let mut walked = Walked { bytes: 0, wanted: 0, next_offset: expected, is_stopped: false, found: None };
+    while walked.bytes < window.len() && !walked.is_stopped {
+        let rest = &window[walked.bytes..];
+        match Entry::parse(rest) {
+            Ok(entry) => {
+                let batch = entry.batch();
+                match check(&batch, walked.next_offset).and_then(|()| each(&batch)) {
+                    Ok(is_enough) => {
+                        walked.is_stopped = is_enough;
+                        walked.bytes += entry.stored().len();
+                        walked.next_offset = batch.next_offset();
+                    }
+                    Err(found) => {
+                        walked.found = Some(found);
+                        break;
+                    }
+                }
+            }
+            Err(BatchError::TooShort) => {
+                walked.wanted = whole_bytes(rest);
+                break;
+            }
+            Err(error) => {
+                walked.found = Some(error.to_string());
+                break;
+            }
+        }
+    }
+    walked
+}
+
+fn check(batch: &BatchView<'_>, expected: i64) -> Result<(), String> {
+    batch.verify_crc().map_err(|error| error.to_string())?;
+    if batch.base_offset() < expected || batch.last_offset() < batch.base_offset() {
+        return Err(format!("offset {} where {expected} is next", batch.base_offset()));
+    }
+    Ok(())
+}
+
+/// How long the batch here is, if enough of it is there to say.
+fn whole_bytes(rest: &[u8]) -> usize {
+    let length = rest.get(LENGTH_OVERHEAD_BYTES - 4..LENGTH_OVERHEAD_BYTES);
+    let length = length.map_or(0, |length| i32::from_be_bytes(length.try_into().expect("four bytes")));
+    (LENGTH_OVERHEAD_BYTES + usize::try_from(length).unwrap_or(0)).max(HEADER_BYTES)
+}
+
+/// Bytes per read: some milliseconds of work.
+const READ_BYTES: usize = 1 << 20;
