@@ -8,12 +8,14 @@ pub(crate) mod access;
 pub(crate) mod broker_settings;
 pub(crate) mod client_properties;
 pub(crate) mod connections;
+mod cores;
 pub(crate) mod describe;
 mod encoding;
 mod file;
 pub(crate) mod groups;
 pub(crate) mod jaas;
 mod kafka_file;
+mod layers;
 mod listeners;
 pub(crate) mod membership;
 pub(crate) mod metadata_log;
@@ -40,10 +42,12 @@ use cluster::groups::GroupSettings;
 use cluster::metadata::{Image, Overrides, ResourceKind};
 use cluster::transactions::TransactionSettings;
 use protocol::messages::create_topics_request::CreatableTopic;
-use reactor::{CorePlan, Kind, Pin, Plan, Shares};
+use reactor::{CorePlan, Kind, Pin, Plan};
 
+use cores::planned_cores;
+use layers::Layers;
 pub(crate) use listeners::{HttpListener, Listener};
-use values::{Origin, Problem, Values, Wrong};
+use values::{Problem, Values};
 
 /// Everything the broker was started with.
 #[derive(Clone, Debug)]
@@ -184,14 +188,8 @@ pub(crate) struct Sources<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConfigError(pub(crate) Vec<Problem>);
 
-const VARIABLES: &str = "MILLSTREAM_";
-/// Variables that are read elsewhere.
-const OTHER_VARIABLES: &[&str] = &["MILLSTREAM_LOG", "MILLSTREAM_CONFIG", "MILLSTREAM_BOOTSTRAP"];
-
 /// Of a topic, where its creator does not say: this node is alone.
 const REPLICAS: i16 = 1;
-/// More cores than this are a mistake.
-const CORES_MAX: usize = 1024;
 /// Where cores are nodes, the ids of a broker's begin at its own times this.
 pub(crate) const IDS_PER_BROKER: i32 = 10_000;
 /// Where `queued.max.request.bytes` leaves the limit to us.
@@ -204,23 +202,7 @@ const REQUEST_WEIGHT_MAX: usize = 16 << 20;
 
 impl Config {
     pub(crate) fn load(sources: &Sources<'_>) -> Result<Self, ConfigError> {
-        let mut layers = Layers::default();
-        if sources.command_line.dev {
-            layers.dev();
-        }
-        layers.file(sources);
-        layers.environment(&sources.environment);
-        layers.command_line(sources.command_line);
-        layers.problems.extend(layers.kafkas.refusals(&layers.values));
-        if !layers.problems.is_empty() {
-            return Err(ConfigError(layers.problems));
-        }
-        layers.number();
-        match layers.is_member() {
-            true => layers.number_of_old(),
-            false => layers.single_node(),
-        }
-        build(layers, sources)
+        build(Layers::read(sources)?, sources)
     }
 
     pub(crate) fn machine_plan(&self) -> Plan {
@@ -279,162 +261,6 @@ impl Config {
     /// How much memory a decoded request of so many bytes may take.
     pub(crate) fn request_weight_max(&self, body_bytes: usize) -> usize {
         REQUEST_WEIGHT_BASE + body_bytes.saturating_mul(REQUEST_WEIGHT).min(REQUEST_WEIGHT_MAX)
-    }
-}
-
-/// The layers, one after the other.
-#[derive(Default)]
-struct Layers {
-    values: Values,
-    /// What each `[[core]]` says.
-    cores: Vec<Values>,
-    /// In Apache Kafka's own file.
-    kafkas: kafka_file::Findings,
-    problems: Vec<Problem>,
-    warnings: Vec<String>,
-}
-
-impl Layers {
-    fn give(&mut self, name: &str, text: &str, at: Origin) {
-        if let Err(wrong) = self.values.give(name, text, at.clone()) {
-            self.problems.push(Problem { origin: at, message: wrong.message() });
-        }
-    }
-
-    /// A broker to try things on.
-    fn dev(&mut self) {
-        let preset =
-            [("log.dir", "millstream-data"), ("listeners", "PLAINTEXT://127.0.0.1:9092"), ("pinning", "off")];
-        for (name, text) in preset {
-            self.give(name, text, Origin::Dev);
-        }
-    }
-
-    fn file(&mut self, sources: &Sources<'_>) {
-        let Some((path, bytes)) = sources.file else { return };
-        let mut file = match file::read(path, bytes) {
-            Ok(file) => file,
-            Err(problems) => return self.problems.extend(problems),
-        };
-        let elsewhere = providers::Elsewhere { environment: &sources.environment, read: sources.read };
-        self.problems.extend(providers::fill_in(&mut file.entries, &elsewhere));
-        if file.is_kafkas {
-            self.warn_of_folders(&file.entries, bytes);
-            let (findings, problems) = kafka_file::Findings::of(path, file.entries, &mut self.values);
-            self.kafkas = findings;
-            return self.problems.extend(problems);
-        }
-        for entry in file.entries {
-            self.file_entry(entry, Values::give, None);
-        }
-        for entries in file.cores {
-            let core = self.cores.len();
-            self.cores.push(Values::default());
-            for entry in entries {
-                self.file_entry(entry, Values::give_core, Some(core));
-            }
-        }
-    }
-
-    /// Data could lie where nobody looks for them.
-    fn warn_of_folders(&mut self, entries: &[file::Entry], bytes: &[u8]) {
-        let folders = ["log.dirs", "log.dir", "metadata.log.dir"];
-        for entry in entries.iter().filter(|entry| folders.contains(&&*entry.name)) {
-            if let Some(theirs) = file::misread_by_kafka(entry, bytes) {
-                self.warnings.push(format!(
-                    "{}: `{}` is {}, but Apache Kafka reads {theirs}: if it wrote there, name that folder",
-                    entry.value_at, entry.name, entry.text
-                ));
-            }
-        }
-    }
-
-    /// An unknown name is told where the name is, a bad value where the value is.
-    fn file_entry(
-        &mut self,
-        entry: file::Entry,
-        give: fn(&mut Values, &str, &str, Origin) -> Result<(), Wrong>,
-        core: Option<usize>,
-    ) {
-        let into = match core {
-            Some(core) => &mut self.cores[core],
-            None => &mut self.values,
-        };
-        let given = give(into, &entry.name, &entry.text, entry.value_at.clone());
-        self.problems.extend(given.err().map(|wrong| match wrong {
-            Wrong::Name(message) | Wrong::NotYet(message) => Problem { origin: entry.name_at, message },
-            Wrong::Value(message) => Problem { origin: entry.value_at, message },
-        }));
-    }
-
-    fn environment(&mut self, environment: &[(String, String)]) {
-        let ours = environment.iter().filter(|(variable, _)| variable.starts_with(VARIABLES));
-        for (variable, text) in ours.filter(|(variable, _)| !OTHER_VARIABLES.contains(&variable.as_str())) {
-            match values::setting_of_variable(variable) {
-                Some(name) => self.give(name, text, Origin::Environment(variable.clone())),
-                // Not an error: Kubernetes puts variables there that begin with a service's name.
-                None => self.warnings.push(format!("{variable} is not a setting's variable")),
-            }
-        }
-    }
-
-    fn command_line(&mut self, command_line: &CommandLine) {
-        let argument = |text: &str| Origin::CommandLine(text.to_owned());
-        if let Some(dir) = &command_line.data_dir {
-            self.give("log.dirs", &dir.to_string_lossy(), argument("--data-dir"));
-        }
-        if let Some(address) = &command_line.listen {
-            self.give("listeners", &listeners::from_address(address), argument("--listen"));
-        }
-        if let Some(address) = &command_line.http {
-            self.give("http_listen", address, argument("--http"));
-        }
-        if let Some(shards) = command_line.shards {
-            self.give("cores", &shards.to_string(), argument("--shards"));
-        }
-        for setting in &command_line.settings {
-            let origin = argument(&format!("--set {}", values::without_secret(setting)));
-            match setting.split_once('=') {
-                Some((name, text)) => self.give(name.trim(), text, origin),
-                None => self.problems.push(Problem { origin, message: "not KEY=VALUE".to_owned() }),
-            }
-        }
-    }
-
-    /// The controllers are other nodes.
-    fn is_member(&self) -> bool {
-        self.values.given("process.roles").is_some()
-            && self.values.list("process.roles").is_some_and(|roles| roles == ["broker"])
-    }
-
-    /// The old name of the node's number counts where the new one is not said.
-    fn number(&mut self) {
-        let broker_id = self.values.int("broker.id");
-        if broker_id >= 0 {
-            self.values.give_unless_given("node.id", &broker_id.to_string());
-        }
-    }
-
-    /// What Kafka demands or sets too high for a cluster of one.
-    fn single_node(&mut self) {
-        for (name, text) in broker_settings::SINGLE_NODE {
-            self.values.give_unless_given(name, text);
-        }
-        for name in broker_settings::REPLICATION_FACTORS {
-            let factor = self.values.int(name);
-            if factor > i32::from(REPLICAS) {
-                self.warnings
-                    .push(format!("`{name}` is {factor}, but this node is alone: topics get one replica"));
-            }
-        }
-        self.number_of_old();
-    }
-
-    fn number_of_old(&mut self) {
-        let node_id = self.values.given("node.id").map(|given| given.text.clone());
-        if let Some(node_id) = node_id {
-            self.values.give_unless_given("broker.id", &node_id);
-        }
     }
 }
 
@@ -513,22 +339,6 @@ fn build(layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
 /// Kafka: -1 is "no limit", which no broker can keep.
 fn queued_max_request_bytes(values: &Values) -> usize {
     usize::try_from(values.long("queued.max.request.bytes")).unwrap_or(QUEUED_REQUEST_BYTES)
-}
-
-fn planned_cores(
-    values: &Values,
-    own: &[Values],
-    cpus: usize,
-    listeners: &[Listener],
-    problems: &mut Vec<Problem>,
-) -> Vec<Core> {
-    let count = or_told(core_count(values, own.len(), cpus).map(Some), problems);
-    let cores = count.map(|count| plan_cores(values, own, count)).unwrap_or_default();
-    // Else it would blame what could not be read.
-    if problems.is_empty() {
-        problems.extend(core_nodes(values, listeners, cores.len()).err());
-    }
-    cores
 }
 
 /// How many replicas an internal topic gets: as many as said where there are other brokers.
@@ -648,65 +458,6 @@ fn http(values: &Values) -> Result<Option<HttpListener>, Problem> {
     let text = values.text("http_listen").filter(|text| !text.is_empty());
     let listener = text.map(|text| HttpListener::parse(&text)).transpose();
     listener.map_err(|message| values.problem("http_listen", message))
-}
-
-fn core_count(values: &Values, described: usize, cpus: usize) -> Result<usize, Problem> {
-    let wanted = values.text("cores").filter(|text| text != "auto");
-    let count = match wanted {
-        None if described > 0 => described,
-        None => cpus.max(1),
-        Some(text) => match text.parse::<usize>() {
-            Ok(count) if described > 0 && count != described => {
-                let message = format!("{count} cores, but {described} `[[core]]` tables");
-                return Err(values.problem("cores", message));
-            }
-            Ok(count) => count,
-            Err(_) => return Err(values.problem("cores", format!("`{text}` is neither `auto` nor a number"))),
-        },
-    };
-    if (1..=CORES_MAX).contains(&count) {
-        return Ok(count);
-    }
-    Err(values.problem("cores", format!("{count} is not a number of cores from 1 to {CORES_MAX}")))
-}
-
-/// Whether each core can be a node.
-fn core_nodes(values: &Values, listeners: &[Listener], cores: usize) -> Result<(), Problem> {
-    let own = listeners.iter().filter(|listener| listener.core.is_some()).count();
-    let fits =
-        values.int("node.id").checked_mul(IDS_PER_BROKER).and_then(|id| id.checked_add(IDS_PER_BROKER));
-    let message = match fits {
-        _ if !values.boolean("core_nodes") => return Ok(()),
-        _ if own < cores => format!("{own} of {cores} cores have a `listener`, and every one needs it"),
-        None => "`node.id` is too large for it".to_owned(),
-        Some(_) => return Ok(()),
-    };
-    Err(values.problem("core_nodes", message))
-}
-
-/// What each core says, or else what holds for all of them.
-fn plan_cores(values: &Values, cores: &[Values], count: usize) -> Vec<Core> {
-    let nothing = Values::default();
-    (0..count)
-        .map(|at| {
-            let own = cores.get(at).unwrap_or(&nothing);
-            let size =
-                |name: &str| if own.given(name).is_some() { own.size(name) } else { values.size(name) };
-            let shares = Shares {
-                append: size("append_shares"),
-                read: size("read_shares"),
-                background: size("background_shares"),
-            };
-            let plan = CorePlan {
-                cpu: own.given("cpu").map(|_| own.size("cpu")),
-                registered_bytes: size("registered_buffer_bytes"),
-                spin: Duration::from_micros(size("spin_us") as u64),
-                shares,
-            };
-            let commit_log_bytes = size("commit_log_bytes") as u64;
-            Core { plan, tail_cache_bytes: size("tail_cache_bytes"), commit_log_bytes }
-        })
-        .collect()
 }
 
 impl fmt::Display for ConfigError {

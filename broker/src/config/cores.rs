@@ -1,0 +1,86 @@
+//! How many cores there are, and what each is given.
+
+use std::time::Duration;
+
+use reactor::{CorePlan, Shares};
+
+use super::values::{Problem, Values};
+use super::{Core, IDS_PER_BROKER, Listener, or_told};
+
+/// More cores than this are a mistake.
+const CORES_MAX: usize = 1024;
+
+pub(super) fn planned_cores(
+    values: &Values,
+    own: &[Values],
+    cpus: usize,
+    listeners: &[Listener],
+    problems: &mut Vec<Problem>,
+) -> Vec<Core> {
+    let count = or_told(core_count(values, own.len(), cpus).map(Some), problems);
+    let cores = count.map(|count| plan_cores(values, own, count)).unwrap_or_default();
+    // Else it would blame what could not be read.
+    if problems.is_empty() {
+        problems.extend(core_nodes(values, listeners, cores.len()).err());
+    }
+    cores
+}
+
+fn core_count(values: &Values, described: usize, cpus: usize) -> Result<usize, Problem> {
+    let wanted = values.text("cores").filter(|text| text != "auto");
+    let count = match wanted {
+        None if described > 0 => described,
+        None => cpus.max(1),
+        Some(text) => match text.parse::<usize>() {
+            Ok(count) if described > 0 && count != described => {
+                let message = format!("{count} cores, but {described} `[[core]]` tables");
+                return Err(values.problem("cores", message));
+            }
+            Ok(count) => count,
+            Err(_) => return Err(values.problem("cores", format!("`{text}` is neither `auto` nor a number"))),
+        },
+    };
+    if (1..=CORES_MAX).contains(&count) {
+        return Ok(count);
+    }
+    Err(values.problem("cores", format!("{count} is not a number of cores from 1 to {CORES_MAX}")))
+}
+
+/// Whether each core can be a node.
+fn core_nodes(values: &Values, listeners: &[Listener], cores: usize) -> Result<(), Problem> {
+    let own = listeners.iter().filter(|listener| listener.core.is_some()).count();
+    let fits =
+        values.int("node.id").checked_mul(IDS_PER_BROKER).and_then(|id| id.checked_add(IDS_PER_BROKER));
+    let message = match fits {
+        _ if !values.boolean("core_nodes") => return Ok(()),
+        _ if own < cores => format!("{own} of {cores} cores have a `listener`, and every one needs it"),
+        None => "`node.id` is too large for it".to_owned(),
+        Some(_) => return Ok(()),
+    };
+    Err(values.problem("core_nodes", message))
+}
+
+/// What each core says, or else what holds for all of them.
+fn plan_cores(values: &Values, cores: &[Values], count: usize) -> Vec<Core> {
+    let nothing = Values::default();
+    (0..count)
+        .map(|at| {
+            let own = cores.get(at).unwrap_or(&nothing);
+            let size =
+                |name: &str| if own.given(name).is_some() { own.size(name) } else { values.size(name) };
+            let shares = Shares {
+                append: size("append_shares"),
+                read: size("read_shares"),
+                background: size("background_shares"),
+            };
+            let plan = CorePlan {
+                cpu: own.given("cpu").map(|_| own.size("cpu")),
+                registered_bytes: size("registered_buffer_bytes"),
+                spin: Duration::from_micros(size("spin_us") as u64),
+                shares,
+            };
+            let commit_log_bytes = size("commit_log_bytes") as u64;
+            Core { plan, tail_cache_bytes: size("tail_cache_bytes"), commit_log_bytes }
+        })
+        .collect()
+}
