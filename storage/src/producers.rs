@@ -38,6 +38,15 @@ impl Batch {
         if self.is_counted() { increment(self.base_sequence, self.last_offset_delta) } else { NO_SEQUENCE }
     }
 
+    fn at(&self, base_offset: i64, timestamp: i64) -> Sequence {
+        Sequence {
+            last_sequence: self.last_sequence(),
+            offset_delta: self.last_offset_delta,
+            last_offset: base_offset.saturating_add(i64::from(self.last_offset_delta)),
+            timestamp,
+        }
+    }
+
     fn is_counted(&self) -> bool {
         self.base_sequence > NO_SEQUENCE
     }
@@ -151,16 +160,23 @@ impl Producers {
         }
         let producer = self.entries.entry(batch.producer_id).or_default();
         producer.take_epoch(batch.epoch);
-        producer.window.push(Sequence {
-            last_sequence: batch.last_sequence(),
-            offset_delta: batch.last_offset_delta,
-            last_offset: base_offset.saturating_add(i64::from(batch.last_offset_delta)),
-            timestamp,
-        });
+        producer.window.push(batch.at(base_offset, timestamp));
         producer.last_timestamp = timestamp;
         if batch.is_transactional && producer.transaction_start.is_none() {
             producer.transaction_start = Some(base_offset);
             self.open.insert(base_offset, batch.producer_id);
+        }
+    }
+
+    /// A batch that lies before its producer's last one is known again, should it be sent once more. Oldest first.
+    pub(crate) fn add_earlier(&mut self, batch: &Batch, base_offset: i64, timestamp: i64) {
+        if let Some(producer) = self.entries.get_mut(&batch.producer_id)
+            && producer.epoch == batch.epoch
+            && let Some(last) = producer.last_batch().copied().filter(|last| base_offset < last.base_offset())
+        {
+            producer.window.len -= 1;
+            producer.window.push(batch.at(base_offset, timestamp));
+            producer.window.push(last);
         }
     }
 

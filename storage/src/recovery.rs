@@ -36,6 +36,7 @@
 
 mod cut;
 mod listing;
+mod retries;
 pub(crate) mod scan;
 mod segments;
 mod swaps;
@@ -208,6 +209,7 @@ impl Recovery<'_> {
             // A damaged one is as good as none: an older one only takes longer.
             let Ok(entries) = decode_snapshot(&bytes) else { continue };
             self.producers = Producers::from_snapshot(&entries, self.now_ms, i64::MAX);
+            self.expect_retries(offset, listing).await?;
             self.replay_from = offset;
             return Ok(Some(offset));
         }

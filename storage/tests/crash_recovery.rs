@@ -153,6 +153,31 @@ fn producers_are_known_for_as_long_as_they_write_however_old_their_records_are()
 }
 
 #[test]
+fn five_batches_may_be_sent_again_though_a_snapshot_has_only_the_last() {
+    let sent = |base_sequence| {
+        let header =
+            BatchHeader { producer_id: 7, producer_epoch: 0, base_sequence, ..BatchHeader::default() };
+        of_producer(header, 1, 400_000, 5)
+    };
+    // That of a stop, and that of a roll two batches before the end.
+    for segment_bytes in [1 << 30, 7_300_000] {
+        let world = World::with(1, LogConfig { segment_bytes, ..LogConfig::default() });
+        let log = world.open(None);
+        (0..20).for_each(|sequence| _ = world.append(&log, &sent(sequence)));
+        if log.segments().len() == 1 {
+            world.executor.block_on(log.close()).unwrap();
+        }
+        let log = world.crashed(1).open(None);
+        for sequence in 15..20 {
+            let again = log.append(&sent(sequence), stamp(), NOW_MS).unwrap();
+            assert_eq!((again.duplicate, again.base_offset), (true, sequence.into()));
+        }
+        assert!(log.append(&sent(14), stamp(), NOW_MS).is_err());
+        assert!(!log.append(&sent(20), stamp(), NOW_MS).unwrap().duplicate);
+    }
+}
+
+#[test]
 fn epochs_are_known_again_after_a_crash() {
     let world = World::new(1);
     let log = world.open(None);

@@ -348,7 +348,7 @@ impl Recovery<'_> {
         cut(file, path, end).await
     }
 
-    async fn open(&self, path: &str) -> Result<Rc<dyn File>, Error> {
+    pub(super) async fn open(&self, path: &str) -> Result<Rc<dyn File>, Error> {
         self.disk.open(path, Mode::Direct).await.map_err(|error| Error::opening(path, error))
     }
 }
