@@ -76,6 +76,8 @@ pub(crate) struct Open {
     pub(crate) indexed_bytes: u32,
     /// Aborted transactions that are in their file.
     pub(crate) aborted_saved: usize,
+    /// Those that a catalogue may count on.
+    pub(crate) aborted_due: usize,
     /// The indexes may lack entries before this place: it was not read when the log was recovered.
     pub(crate) gap: Option<Place>,
 }
@@ -213,6 +215,7 @@ impl Segment {
             snapshot: None,
             indexed_bytes: 0,
             aborted_saved: 0,
+            aborted_due: 0,
             gap: None,
         };
         Self { open: Some(Box::new(open)), ..Self::sealed(base_offset, 0, Latest::NONE) }

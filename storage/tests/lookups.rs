@@ -11,7 +11,7 @@ use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
 use storage::catalogue::Entry;
 use storage::disk::memory::{Fault, Operation};
-use storage::log::{AppendError, Log, LogConfig, Stamp};
+use storage::log::{AppendError, Durability, Log, LogConfig, Stamp};
 use storage::segment::aborted_index::AbortedTransaction;
 use world::{NOW_MS, World, batch, of_producer, stamp};
 
@@ -258,6 +258,50 @@ fn aborted_transactions_survive_an_index_that_cannot_be_written() {
             assert_eq!(aborted_in(&world, &world.open(known), 0, i64::MAX), expected, "healed: {healed}");
         }
     }
+}
+
+fn aborted_in_file(world: &World) -> usize {
+    world.disk.contents("topic-3/00000000000000000000.txnindex").unwrap().len() / 34
+}
+
+#[test]
+fn aborted_transactions_are_saved_for_a_checkpoint_and_not_one_by_one() {
+    for is_saved in [false, true] {
+        let world = World::new(1);
+        let log = world.open(None);
+        let abort = |round| {
+            let begin = world.append(&log, &sent(round)).base_offset;
+            aborted(begin, world.append(&log, &marker(false, 0)).base_offset)
+        };
+        let mut expected: Vec<_> = (0..20).map(abort).collect();
+        let checkpoint = log.checkpoint();
+        if is_saved {
+            world.settle(&log);
+            expected.extend((20..30).map(abort));
+        }
+        assert_eq!(aborted_in_file(&world), if is_saved { 20 } else { 1 });
+        for known in [None, Some(checkpoint)] {
+            let world = World::on(world.disk.crash(7), 7, LogConfig::default());
+            assert_eq!(aborted_in(&world, &world.open(known), 0, i64::MAX), expected, "saved: {is_saved}");
+        }
+    }
+}
+
+#[test]
+fn indexes_of_what_is_flushed_take_no_aborted_transaction_out_of_its_file() {
+    let world = World::with(1, LogConfig { durability: Durability::Written, ..LogConfig::default() });
+    let log = world.open(None);
+    for batch in [sent(0), marker(false, 0), batch(5, 1 << 20, 0)] {
+        world.append(&log, &batch);
+    }
+    world.executor.block_on(log.sync()).unwrap();
+    for batch in [sent(1), marker(false, 0)] {
+        log.append(&batch, stamp(), NOW_MS).unwrap();
+    }
+    log.checkpoint();
+    world.settle(&log);
+    assert!(world.disk.contents("topic-3/00000000000000000000.index").is_some());
+    assert_eq!(aborted_in_file(&world), 2);
 }
 
 #[test]

@@ -208,6 +208,7 @@ impl Shard {
                 && let Some(log) = partition.log()
             {
                 changed |= home.know(log.checkpoint());
+                partition.upkeep(&log);
             }
         }
         changed

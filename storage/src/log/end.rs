@@ -44,7 +44,11 @@ impl Log {
     }
 
     /// What a catalogue should say of this log, as of what is on stable storage now. Not clean: a crash may follow.
+    /// [`Self::upkeep`] then saves the aborted transactions that it counts; a crash before that costs the next opening time.
     pub fn checkpoint(&self) -> Entry {
+        if let Some(open) = &mut self.state.borrow_mut().active_mut().open {
+            open.aborted_due = open.indexes.aborted.entries().len();
+        }
         self.entry(false)
     }
 

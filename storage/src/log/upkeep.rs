@@ -8,7 +8,7 @@ use super::{Durability, Log, LogConfig, State};
 use crate::Error;
 use crate::checkpoint::{print_epochs, write_atomically};
 use crate::disk::LocalFuture;
-use crate::format::{LEADER_EPOCHS, SegmentFile};
+use crate::format::{ABORTED_INDEX_ENTRY_BYTES, LEADER_EPOCHS, SegmentFile};
 use crate::recovery::scan::complete_indexes;
 use crate::segment::aborted_index::AbortedIndex;
 use crate::segment::writer::Place;
@@ -183,7 +183,7 @@ impl Log {
         Ok(())
     }
 
-    /// Aborted transactions cannot be made anew from what lies behind the recovery point: they are saved at once.
+    /// Aborted transactions cannot be made anew from what lies behind the recovery point: they are saved when that moves.
     async fn save_aborted(&self, base_offset: i64) -> Result<(), Error> {
         let saved = {
             let state = self.state.borrow();
@@ -248,11 +248,12 @@ impl Log {
         let encoded = {
             let state = self.state.borrow();
             let open = state.segment(base_offset).and_then(|segment| segment.open.as_ref());
-            open.map(|open| open.indexes.encode_before(before))
+            open.map(|open| (open.indexes.encode_before(before), open.aborted_saved))
         };
-        let Some([aborted, times, offsets]) = encoded else { return Ok(()) };
+        let Some(([aborted, times, offsets], saved)) = encoded else { return Ok(()) };
         let path = |file| self.path(base_offset, file);
-        if !aborted.is_empty() {
+        // The file never gets shorter: a snapshot of producers may rely on all that was saved.
+        if aborted.len() > saved * ABORTED_INDEX_ENTRY_BYTES {
             write_atomically(&*self.disk, &path(SegmentFile::AbortedIndex), aborted).await?;
         }
         write_atomically(&*self.disk, &path(SegmentFile::TimeIndex), times).await?;
@@ -286,7 +287,7 @@ impl State {
         job(Job::MakeRoom(active.base_offset), active.wants_room(config))
             .or_else(|| job(Job::Sync, self.unsynced_bytes() >= unsynced_bytes_max))
             .or_else(|| job(Job::SaveEpochs, self.epochs_changed && self.is_on_disk()))
-            .or_else(|| first(Job::SaveAborted, &|segment| segment.aborted_unsaved() > 0))
+            .or_else(|| first(Job::SaveAborted, &|segment| self.wants_aborted_saved(segment)))
             .or_else(|| first(Job::SaveSnapshot, &|segment| self.wants_snapshot(segment)))
             .or_else(|| {
                 first(Job::FillIndexes, &|it| it.open.as_ref().is_some_and(|open| open.gap.is_some()))
@@ -295,13 +296,22 @@ impl State {
             .or_else(|| job(Job::SaveIndexes(active.base_offset), active.wants_index_files()))
     }
 
+    /// The file is written whole, so not for each of them: for the first, for a checkpoint, and when the segment takes no more.
+    fn wants_aborted_saved(&self, segment: &Segment) -> bool {
+        let is_due = |open: &Open| open.aborted_saved < open.aborted_due.max(1);
+        let is_rolled = segment.base_offset != self.active().base_offset;
+        (is_rolled || segment.open.as_deref().is_some_and(is_due)) && segment.aborted_unsaved() > 0
+    }
+
     /// Order: recovery has aborted transactions from the batches behind the newest snapshot. So a snapshot is written when
     /// those before it are in their files. Of a segment that is sealed earlier there is none; an older one does.
     fn wants_snapshot(&self, segment: &Segment) -> bool {
         segment.open.as_ref().is_some_and(|open| open.snapshot.is_some())
             && segment.base_offset <= self.durable_offset
             && self.is_on_disk()
-            && self.open_segments().all(|segment| segment.aborted_unsaved() == 0)
+            && self
+                .open_segments()
+                .all(|it| it.base_offset >= segment.base_offset || it.aborted_unsaved() == 0)
     }
 
     fn unsynced_bytes(&self) -> u64 {

@@ -74,7 +74,9 @@ impl AbortedIndex {
     /// Adds the transactions that touch `[from, before)` to `found`. Returns true if no later
     /// segment can hold another.
     pub fn collect(&self, from: i64, before: i64, found: &mut Vec<AbortedTransaction>) -> bool {
-        for entry in &self.entries {
+        // The one before them is looked at too: it may say that there is no other.
+        let first = self.entries.partition_point(|entry| entry.last_offset < from).saturating_sub(1);
+        for entry in &self.entries[first..] {
             if entry.last_offset >= from && entry.first_offset < before {
                 found.push(*entry);
             }
