@@ -65,6 +65,7 @@ pub(crate) mod repair;
 mod replicas;
 pub(crate) mod retention;
 pub(crate) mod scatter;
+pub(crate) mod setbacks;
 mod telemetry;
 pub(crate) mod throttles;
 pub(crate) mod timed;

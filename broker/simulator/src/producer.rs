@@ -116,7 +116,10 @@ impl Producer {
             match error {
                 ErrorCode::NONE => self.acknowledged(first, answer.base_offset),
                 ErrorCode::DUPLICATE_SEQUENCE_NUMBER => {}
-                error if error.is_retriable() => return Err(io::Error::other(error.to_string())),
+                error if error.is_retriable() => {
+                    hear_rest(&mut client, error, waiting.len() - 1).await?;
+                    return Err(io::Error::other(error.to_string()));
+                }
                 error => panic!("producer {} is refused: {error}, {:?}", self.number, answer.error_message),
             }
             waiting.pop_front();
@@ -151,6 +154,16 @@ impl Producer {
     fn request(&self, batch: &Batch) -> ProduceRequest {
         produce_request((&self.topic, self.partition), batch.bytes.clone())
     }
+}
+
+/// Batches behind one that was refused for now: told that they are out of order, some clients would send records twice.
+async fn hear_rest(client: &mut Client, first: ErrorCode, count: usize) -> io::Result<()> {
+    for _ in 0..count {
+        let answer: ProduceResponse = client.receive(PATIENCE).await?;
+        let error = ErrorCode(answer.responses[0].partition_responses[0].error_code);
+        assert!(error != ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, "{error} behind {first}");
+    }
+    Ok(())
 }
 
 pub(crate) fn produce_request((topic, index): (&str, i32), batch: Bytes) -> ProduceRequest {

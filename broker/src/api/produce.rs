@@ -17,11 +17,13 @@ use protocol::leader_hint::NodeEndpoint;
 use protocol::primitives::EncodeError;
 use protocol::produce::{ProduceAnswer, ProduceRequestView, ProduceResponseWriter, RecordErrorAnswer};
 use protocol::records::batch::BatchView;
+use reactor::host;
 use storage::disk::LocalFuture;
 
 use super::{Caller, Header, Reason, Reply, Request, finish};
 use crate::partition::append::{Outcome, Produced};
-use crate::patience::within;
+use crate::patience::before;
+use crate::shard::access::Rights;
 use crate::shard::verifying::TransactionalBatch;
 use crate::shard::{PartitionId, Shard};
 
@@ -36,14 +38,15 @@ const PATIENCE_MIN: Duration = Duration::from_secs(1);
 struct Append {
     produced: Produced,
     transactional_id: Option<Arc<str>>,
-    patience: Duration,
+    /// Of the whole request.
+    deadline_ns: u64,
 }
 
 /// A part of the answer, in the order asked.
 enum Part {
     Refused(Outcome),
     /// The next of the appended ones.
-    Appended,
+    Appended(PartitionId),
 }
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
@@ -54,16 +57,9 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
     };
     let acks = asked.acks;
     let patience = Duration::from_millis(u64::try_from(asked.timeout_ms).unwrap_or(0)).max(PATIENCE_MIN);
+    let deadline_ns = host().now_ns() + patience.as_nanos() as u64;
     let rights = shard.rights(caller, header.key);
-    // Kafka: transactional records in a request that names no transaction, or not one of the caller's.
-    let is_not_its_own = match asked.transactional_id {
-        None => has_transactional_records(&asked),
-        Some(id) => {
-            let may_write =
-                || rights.allow(Operation::Write, Resource::transactional_id(&String::from_utf8_lossy(id)));
-            !rights.are_all() && has_transactional_records(&asked) && !may_write()
-        }
-    };
+    let is_not_its_own = is_not_its_own(&asked, &rights);
     let transactional_id: Option<Arc<str>> =
         asked.transactional_id.map(|id| String::from_utf8_lossy(id).into());
     let mut parts = Vec::with_capacity(asked.partition_count);
@@ -87,23 +83,32 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
                     let records = partition.slice_of(&body).unwrap_or_default();
                     let transactional_id = transactional_id.clone();
                     let produced = Produced { records, version: header.version, by_all: acks == -1 };
-                    works.push((id, Append { produced, transactional_id, patience }));
-                    parts.push(Part::Appended);
+                    works.push((id, Append { produced, transactional_id, deadline_ns }));
+                    parts.push(Part::Appended(id));
                 }
                 Err(error) => parts.push(Part::Refused(Outcome::refused(error))),
             }
         }
     }
     let (appending, shard) = (shard.scatter(works, append), shard.clone());
-    let listener = caller.listener.clone();
+    let (listener, setbacks) = (caller.listener.clone(), caller.setbacks.clone());
     Reply::Later(Box::pin(async move {
         let mut appended = appending.await.into_iter();
+        let mut setbacks = setbacks.borrow_mut();
         let outcomes = parts.into_iter().map(|part| match part {
             Part::Refused(outcome) => outcome,
-            Part::Appended => appended.next().expect("one for each piece of work"),
+            Part::Appended(id) => setbacks.told(id, appended.next().expect("one for each piece of work")),
         });
         conclude(&shard, &listener, &header, acks, &body, &outcomes.collect::<Vec<_>>())
     }))
+}
+
+/// Kafka: transactional records in a request that names no transaction, or not one of the caller's.
+fn is_not_its_own(asked: &ProduceRequestView<'_>, rights: &Rights<'_>) -> bool {
+    let Some(id) = asked.transactional_id else { return has_transactional_records(asked) };
+    let may_write =
+        || rights.allow(Operation::Write, Resource::transactional_id(&String::from_utf8_lossy(id)));
+    !rights.are_all() && has_transactional_records(asked) && !may_write()
 }
 
 fn has_transactional_records(asked: &ProduceRequestView<'_>) -> bool {
@@ -122,7 +127,7 @@ fn append(shard: &Rc<Shard>, id: PartitionId, asked: Append) -> LocalFuture<'sta
                 Some(batch) => shard.append_in_transaction(id, partition, batch),
                 None => partition.append(asked.produced),
             };
-            Box::pin(in_time(asked.patience, appending))
+            Box::pin(in_time(asked.deadline_ns, appending))
         }
         Err(error) => Box::pin(std::future::ready(Outcome::refused(error))),
     }
@@ -140,8 +145,8 @@ fn transactional_batch(asked: &Append) -> Option<TransactionalBatch> {
 }
 
 /// Kafka: when the time is over the records stay where they are. They may still become durable, and a retry finds them.
-async fn in_time(patience: Duration, appending: LocalFuture<'static, Outcome>) -> Outcome {
-    within(patience, appending).await.unwrap_or_else(|| Outcome::refused(ErrorCode::REQUEST_TIMED_OUT))
+async fn in_time(deadline_ns: u64, appending: LocalFuture<'static, Outcome>) -> Outcome {
+    before(deadline_ns, appending).await.unwrap_or_else(|| Outcome::refused(ErrorCode::REQUEST_TIMED_OUT))
 }
 
 /// Kafka: with acks=0 there is no answer, and an error closes the connection.
@@ -234,10 +239,10 @@ mod tests {
         let main = move || -> LocalFuture<'static, ()> {
             let said = said.clone();
             Box::pin(async move {
-                let patience = Duration::from_millis(20);
-                let hung = in_time(patience, Box::pin(pending())).await;
+                let deadline_ns = host().now_ns() + 20_000_000;
+                let hung = in_time(deadline_ns, Box::pin(pending())).await;
                 let refused =
-                    in_time(patience, Box::pin(ready(Outcome::refused(ErrorCode::INVALID_RECORD)))).await;
+                    in_time(deadline_ns, Box::pin(ready(Outcome::refused(ErrorCode::INVALID_RECORD)))).await;
                 let errors = (hung.error, refused.error);
                 said.store(
                     errors == (ErrorCode::REQUEST_TIMED_OUT, ErrorCode::INVALID_RECORD),

@@ -18,6 +18,7 @@ use crate::config;
 use crate::patience::within;
 use crate::shard::connections::{Caller, Connection, Identity, Introduction};
 use crate::shard::dealt::{Admission, Newcomer};
+use crate::shard::setbacks::Setbacks;
 use crate::shard::{Shard, here};
 use crate::transport::subject;
 use crate::transport::tls::{Session, Tls};
@@ -94,6 +95,7 @@ pub(crate) async fn accept_all(shard: Rc<Shard>, socket: Rc<dyn Listener>, index
                         follow,
                         introduction: Introduction::default(),
                         identity: Identity::anonymous(),
+                        setbacks: Setbacks::default(),
                     };
                     let encryption = if is_encrypted { Encryption::Begins(index) } else { Encryption::None };
                     hand_to(&shard, core, Arrival { socket, encryption, client });
@@ -122,6 +124,7 @@ struct Client {
     follow: Follow,
     introduction: Introduction,
     identity: Identity,
+    setbacks: Setbacks,
 }
 
 enum Encryption {
@@ -218,7 +221,7 @@ async fn encrypt(shard: Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, index: 
 }
 
 fn serve(shard: &Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, tls: Option<Rc<Tls>>, client: Client) {
-    let Client { listener, follow, introduction, identity } = client;
+    let Client { listener, follow, introduction, identity, setbacks } = client;
     let connection = Rc::new(Connection {
         conn,
         tls,
@@ -229,6 +232,7 @@ fn serve(shard: &Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, tls: Option<Rc
             introduction: Rc::new(introduction.into()),
             identity: Rc::new(identity.into()),
             account: Rc::default(),
+            setbacks: Rc::new(setbacks.into()),
         },
         opened_ns: host().now_ns(),
         active_ns: Cell::new(host().now_ns()),
@@ -264,6 +268,7 @@ fn leave(shard: &Rc<Shard>, departure: Departure, caller: &Caller) {
         follow,
         introduction: caller.introduction.take(),
         identity: caller.identity.borrow().clone(),
+        setbacks: caller.setbacks.take(),
     };
     let encryption = session.map_or(Encryption::None, Encryption::GoesOn);
     hand_to(shard, core, Arrival { socket, encryption, client });

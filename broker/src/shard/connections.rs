@@ -16,6 +16,7 @@ use storage::disk::Class;
 
 use super::quotas::Account;
 use super::reads::LeftWaiting;
+use super::setbacks::Setbacks;
 use crate::security::login::Login;
 use crate::transport::tls::{Session, Tls};
 
@@ -54,6 +55,7 @@ pub(crate) struct Caller {
     pub(crate) introduction: Rc<RefCell<Introduction>>,
     pub(crate) identity: Rc<RefCell<Identity>>,
     pub(crate) account: Rc<Account>,
+    pub(crate) setbacks: Rc<RefCell<Setbacks>>,
 }
 
 /// Who a client has shown to be. It goes along when another core goes on with the connection.

@@ -60,6 +60,7 @@ class Reader:
 
     def __init__(self, address, topics):
         self.last = {(topic, partition): (-1, -1) for topic in topics for partition in range(PARTITIONS)}
+        self.wrong = []
         self.consumer = Consumer({"bootstrap.servers": address, "group.id": "readers", "auto.offset.reset": "earliest", "enable.auto.commit": True, "auto.commit.interval.ms": 500, "session.timeout.ms": 6000}, logger=QUIET)
         self.consumer.subscribe(topics)
 
@@ -72,8 +73,14 @@ class Reader:
                 place, number = (message.topic(), message.partition()), int(message.value().split(b"/")[1])
                 offset, before = self.last[place]
                 if message.offset() > offset:
-                    same(number, before + 1, f"{place}: what follows {before} at {offset}, at {message.offset()}")
+                    if number != before + 1:
+                        self.wrong.append(f"{place}: {before} at {offset} is followed by {number} at {message.offset()}")
                     self.last[place] = message.offset(), number
+
+    def check(self):
+        """Between events: one that is given up half-way leaves brokers dead for all that follow."""
+        wrong, self.wrong = self.wrong, []
+        same(wrong[:3], [], "what was read out of order")
 
     def seen(self, topic):
         return [self.last[topic, partition][1] + 1 for partition in range(PARTITIONS)]
@@ -361,7 +368,10 @@ def main():
                 made.result(30)
             until_whole(cluster)
         report.check("replicas come in sync", replicates)
-        writer, source, reader = Writer(cluster.address, topic), Writer(cluster.address, INPUT, pause=0.05), Reader(cluster.address, [topic, OUTPUT])
+        # Apache Kafka calls a batch out of order that was behind one which it refused for now. librdkafka then sends under a new epoch what may be in a log already.
+        under_way = 1 if "kafka" in makes else 5
+        writer, source = Writer(cluster.address, topic, under_way=under_way), Writer(cluster.address, INPUT, pause=0.05, under_way=under_way)
+        reader = Reader(cluster.address, [topic, OUTPUT])
         copiers = [Copier(cluster.address, f"copier-{at}", choices.random()) for at in range(COPIERS)]
         for thread in (writer, source, *copiers):
             thread.start()
@@ -377,6 +387,7 @@ def main():
             event()
             until_whole(cluster)
             reader.turn(1)
+            reader.check()
         for what, event in events(cluster, topic, reader, rounds, choices):
             report.check(what, lambda event=event: happens(event))
 
@@ -384,6 +395,7 @@ def main():
             deadline = time.monotonic() + 30
             while reader.seen(name) != ends and time.monotonic() < deadline:
                 reader.turn(0.3)
+            reader.check()
             same(reader.seen(name), ends, "where the group is")
 
         def ended(writer):
@@ -398,6 +410,7 @@ def main():
 
         def copied():
             ended(source)
+            judge(read(cluster.address, INPUT), source.acknowledged)
             deadline = time.monotonic() + 60
             while (stands := committed(cluster.address)) != source.sent and time.monotonic() < deadline:
                 time.sleep(0.2)

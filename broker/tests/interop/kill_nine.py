@@ -60,12 +60,12 @@ class Broker:
 class Writer(threading.Thread):
     """Numbers records per partition and remembers which were acknowledged, and where."""
 
-    def __init__(self, address, topic, pause=0.004):
+    def __init__(self, address, topic, pause=0.004, under_way=5):
         super().__init__(daemon=True)
         self.topic, self.pause, self.stopping, self.failed = topic, pause, False, []
         self.acknowledged = [{} for _ in range(PARTITIONS)]
         self.sent = [0] * PARTITIONS
-        self.producer = Producer({"bootstrap.servers": address, "enable.idempotence": True, "linger.ms": 2, "message.timeout.ms": 300_000,
+        self.producer = Producer({"bootstrap.servers": address, "enable.idempotence": True, "linger.ms": 2, "message.timeout.ms": 300_000, "max.in.flight": under_way,
                                   "compression.type": "lz4", "reconnect.backoff.max.ms": 500, "queue.buffering.max.messages": 20000}, logger=QUIET)
 
     def run(self):
