@@ -8,7 +8,7 @@ use std::sync::mpsc;
 use std::task::{Context, Poll, Waker};
 
 use reactor::{Job, host};
-use storage::disk::LocalFuture;
+use storage::disk::{Class, LocalFuture};
 
 struct Slot<T> {
     value: Option<T>,
@@ -24,6 +24,13 @@ pub(crate) struct Promised<T>(Rc<RefCell<Slot<T>>>);
 pub(crate) fn promise<T>() -> (Promise<T>, Promised<T>) {
     let slot = Rc::new(RefCell::new(Slot { value: None, waker: None }));
     (Promise(slot.clone()), Promised(slot))
+}
+
+/// Runs as a task of its own, however long it is until somebody asks what came of it.
+pub(crate) fn begun<T: 'static>(work: impl Future<Output = T> + 'static) -> Promised<T> {
+    let (promise, promised) = promise();
+    host().spawn(Class::Append, Box::pin(async move { promise.fulfil(work.await) }));
+    promised
 }
 
 /// Has a helper thread do what takes long, and gives what comes of it.

@@ -114,7 +114,7 @@ impl Commit {
     ) -> Result<OffsetCommitResponse, ErrorCode> {
         let Self { id, producer, version, asker, offsets } = self;
         loop {
-            let ends = shard.verifying.watch(partition, producer.producer_id);
+            let ends = shard.verifying.watch(vec![partition], producer);
             admit(shard, id.clone(), producer, partition, version).await?;
             // What the coordinator said was of the transaction before: nobody would end what is committed now.
             if !ends.has_ended() {

@@ -1,5 +1,6 @@
 //! Where a producer's transaction stands in one partition.
 
+use std::future::ready;
 use std::rc::Rc;
 
 use cluster::machine::ProducerEpoch;
@@ -12,6 +13,7 @@ use storage::log::{AppendError, Appended, Log};
 
 use super::append::refusal_code;
 use super::{Partition, error_code};
+use crate::promise::begun;
 
 /// The end of a transaction, as its coordinator decided it.
 #[derive(Clone, Copy, Debug)]
@@ -23,6 +25,13 @@ pub(crate) struct Marker {
     pub(crate) raises_epoch: bool,
 }
 
+impl Marker {
+    /// Who wrote the records that it ends, at the latest.
+    pub(crate) fn ended(&self) -> ProducerEpoch {
+        ProducerEpoch { epoch: self.producer.epoch.saturating_sub(self.raises_epoch.into()), ..self.producer }
+    }
+}
+
 impl Partition {
     /// Whether the producer has a transaction open here, so that its next batch needs nobody's leave. False while the log is closed.
     pub(crate) fn has_transaction_of(&self, producer: ProducerEpoch) -> bool {
@@ -32,19 +41,36 @@ impl Partition {
         known.is_some_and(|known| known.epoch == producer.epoch && known.transaction_start.is_some())
     }
 
-    /// Resolves when the end is on stable storage. To say it twice does no harm.
+    /// Begins at once, so that the markers of a transaction share a flush, and resolves when the end is on stable storage.
+    /// To say it twice does no harm.
     pub(crate) fn end_transaction(
         self: &Rc<Self>,
         marker: Marker,
     ) -> LocalFuture<'static, Result<(), ErrorCode>> {
+        if let Some(log) = self.log() {
+            return self.end_in(&log, &marker);
+        }
         let this = self.clone();
-        Box::pin(async move {
+        Box::pin(begun(async move {
             let log = this.opened().await.map_err(|error| error_code(&error))?;
-            // Whoever coordinates the transaction asks the broker that leads now.
-            this.check_led()?;
-            let appended = this.append_marker(&log, &marker).map_err(|error| refusal_code(&error))?;
-            this.kept(&log, appended.last_offset + 1).await.map_err(|error| error_code(&error))
-        })
+            this.end_in(&log, &marker).await
+        }))
+    }
+
+    fn end_in(
+        self: &Rc<Self>,
+        log: &Rc<Log>,
+        marker: &Marker,
+    ) -> LocalFuture<'static, Result<(), ErrorCode>> {
+        let append = |()| self.append_marker(log, marker).map_err(|error| refusal_code(&error));
+        // Whoever coordinates the transaction asks the broker that leads now.
+        match self.check_led().and_then(append) {
+            Ok(appended) => {
+                let kept = self.kept(log, appended.last_offset + 1);
+                Box::pin(async move { kept.await.map_err(|error| error_code(&error)) })
+            }
+            Err(error) => Box::pin(ready(Err(error))),
+        }
     }
 
     /// As [`Partition::end_transaction`], of a log that somebody else has in hand.

@@ -2,7 +2,7 @@
 //! they lead.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -80,7 +80,8 @@ impl Shard {
         let count = request.partitions.len();
         let elsewhere = self.partition_of::<Transactions>(&request.id).and_then(|id| self.led_elsewhere(id));
         match elsewhere {
-            Some(broker) => self.admit_elsewhere(broker, request, only_verify).await,
+            // Some KiB, which a transaction that stays here would carry around.
+            Some(broker) => Box::pin(self.admit_elsewhere(broker, request, only_verify)).await,
             None if only_verify => self.verify_partitions(request).await,
             None => vec![self.add_partitions(request).await; count],
         }
@@ -93,11 +94,11 @@ impl Shard {
         verify_only: bool,
     ) -> Vec<ErrorCode> {
         let count = request.partitions.len();
-        let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
+        let mut topics: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
         for (topic, index) in &request.partitions {
-            topics.entry(topic.clone()).or_default().push(*index);
+            topics.entry(topic.clone()).or_default().insert(*index);
         }
-        let topic = |(name, partitions)| AddPartitionsToTxnTopic { name, partitions };
+        let topic = |(name, indexes)| AddPartitionsToTxnTopic { name, partitions: Vec::from_iter(indexes) };
         let transaction = AddPartitionsToTxnTransaction {
             transactional_id: request.id,
             producer_id: request.producer.producer_id,

@@ -6,7 +6,8 @@ use storage::disk::LocalFuture;
 
 use super::{PartitionId, Shard};
 
-/// What one piece of work runs. Its synchronous part is the ordered part.
+/// What one piece of work runs. Its synchronous part is the ordered part. The futures of one core are awaited one after the
+/// other: what is to go on side by side, or to be timed, has begun before.
 pub(crate) type Work<W, R> = fn(&Rc<Shard>, PartitionId, W) -> LocalFuture<'static, R>;
 
 impl Shard {

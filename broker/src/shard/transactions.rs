@@ -24,7 +24,7 @@ use crate::config::transactions::TRANSACTIONS_TOPIC;
 use crate::coordinator::Coordinator;
 use crate::metrics::Value;
 use crate::partition::transactions::Marker;
-use crate::promise::{Promised, promise};
+use crate::promise::{Promised, begun};
 
 impl Coordinated for Transactions {
     fn topic(config: &Config) -> &CreatableTopic {
@@ -130,8 +130,8 @@ async fn tell_once(shard: &Rc<Shard>, id: PartitionId, due: &[Markers]) -> Vec<P
 
 /// Begins at once. What is still to be told afterwards.
 fn tell_broker(shard: &Rc<Shard>, broker: i32, mut due: Elsewhere) -> Promised<Elsewhere> {
-    let (shard, (promise, promised)) = (shard.clone(), promise());
-    let telling = async move {
+    let shard = shard.clone();
+    begun(async move {
         let told = shard.end_elsewhere(broker, due.values()).await;
         for (marker, partitions) in due.values_mut() {
             for (topic, indexes) in partitions {
@@ -139,10 +139,8 @@ fn tell_broker(shard: &Rc<Shard>, broker: i32, mut due: Elsewhere) -> Promised<E
                 indexes.retain(|index| said(*index).is_none_or(|error| error.is_err() && may_pass(*error)));
             }
         }
-        promise.fulfil(due);
-    };
-    host().spawn(Class::Append, Box::pin(telling));
-    promised
+        due
+    })
 }
 
 /// Whether a partition may take a marker later. If it knows a newer producer or coordinator, there the transaction is over.
@@ -173,7 +171,7 @@ pub(crate) fn end_transaction(
     id: PartitionId,
     marker: Marker,
 ) -> LocalFuture<'static, Result<(), ErrorCode>> {
-    shard.verifying.note_end(id, marker.producer.producer_id);
+    shard.verifying.note_end(id, marker.ended());
     let keeps_groups = {
         let image = shard.image.borrow();
         image.topics.by_id(id.topic).is_some_and(|topic| &*topic.name == OFFSETS_TOPIC)

@@ -34,11 +34,14 @@ pub struct BatchBuilder {
     next_offset_delta: i32,
 }
 
+/// A marker, or a coordinator's record, fits without growing.
+const FIRST_BYTES: usize = 256;
+
 impl BatchBuilder {
     pub fn new(header: BatchHeader) -> Self {
         let header = BatchHeader { count: 0, ..header };
         // Uncompressed records are written where they stay, behind the room for the header.
-        let mut records = Writer::new();
+        let mut records = Writer::with_capacity(FIRST_BYTES);
         if header.codec == Codec::None {
             records.raw(&[0; HEADER_BYTES]);
         }

@@ -14,16 +14,17 @@ pub struct TransactionRecord {
 }
 
 const KIND: i16 = 0;
+const USUAL_VALUE_BYTES: usize = 128;
 
 impl TransactionRecord {
     /// # Errors
     /// If the id is too long for Kafka's format.
     pub fn to_bytes(&self) -> Result<KeyValue, EncodeError> {
-        let mut key = Writer::new();
+        let mut key = Writer::with_capacity(4 + self.id.len());
         key.i16(KIND);
         TransactionLogKey { transactional_id: self.id.clone() }.encode(&mut key, 0)?;
         let encoded = |value: &TransactionLogValue| {
-            let mut w = Writer::new();
+            let mut w = Writer::with_capacity(USUAL_VALUE_BYTES);
             w.i16(self.version);
             value.encode(&mut w, self.version)?;
             Ok(w.into_bytes())

@@ -14,7 +14,7 @@ const PATIENCE_MS: i64 = 1_000;
 pub(super) struct Waiting {
     /// In the order asked.
     commands: BTreeMap<Name, VecDeque<(Uptime, Command)>>,
-    /// When somebody's patience ends, in the order asked. Who was served meanwhile is still here.
+    /// When somebody's patience ends, in the order asked. Behind the first, who was served meanwhile is still here.
     ends: VecDeque<(Uptime, Name)>,
 }
 
@@ -28,7 +28,18 @@ impl Waiting {
 
     /// The transaction is over.
     pub(super) fn release(&mut self, id: &str) -> VecDeque<(Uptime, Command)> {
-        self.commands.remove(id).unwrap_or_default()
+        let released = self.commands.remove(id).unwrap_or_default();
+        self.forget_served();
+        released
+    }
+
+    /// Nearly everybody is, and the clock would come for each of them.
+    fn forget_served(&mut self) {
+        while let Some((end, id)) = self.ends.front()
+            && self.commands.get(id).and_then(VecDeque::front).is_none_or(|(first, _)| first > end)
+        {
+            self.ends.pop_front();
+        }
     }
 
     /// Those whose patience is at its end.
@@ -43,6 +54,7 @@ impl Waiting {
                 self.commands.remove(&id);
             }
         }
+        self.forget_served();
         over
     }
 
