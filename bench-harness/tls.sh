@@ -4,6 +4,7 @@
 #   bench-harness/tls.sh [SCRATCH [ROUNDS [MIB]]]      SCRATCH: on the disk to measure; target/tls if not said. Three rounds of 2,000 MiB.
 #
 # A row for each: MiB a second as the client saw it, and the broker's CPU time for a GiB. Client and broker share this machine.
+# RUN_IN: seconds of the same load that Apache Kafka has had before, so that its JVM has compiled; 90 if not said.
 # MILLSTREAM_BIN: the release build of this tree if not said. Java 17 and Maven fetch Apache Kafka, or KAFKA_LIB names its jars.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -37,6 +38,7 @@ log.dirs=$folder/$1/data
 ssl.keystore.type=PEM
 ssl.keystore.location=$keys/server.pem
 num.partitions=4
+log.segment.delete.delay.ms=500
 offsets.topic.replication.factor=1
 group.initial.rebalance.delay.ms=0
 PROPERTIES
@@ -78,6 +80,14 @@ port=$((20000 + RANDOM % 20000))
 for round in $(seq "$rounds"); do
   for make in millstream kafka; do
     start $make $port
+    until=$((SECONDS + ${RUN_IN:-90}))
+    while [ $make = kafka ] && [ $SECONDS -lt $until ]; do
+      name=run-in-$SECONDS
+      load $make SSL $((port + 1)) "$name" > /dev/null
+      load $make PLAINTEXT $port "$name" > /dev/null
+      for protocol in SSL PLAINTEXT; do "$millstream" topic delete "$protocol-$name" --yes --bootstrap "127.0.0.1:$port" > /dev/null; done
+    done
+    sleep 2 && sync
     load $make SSL $((port + 1)) "$round"
     load $make PLAINTEXT $port "$round"
     kill "$broker"

@@ -57,6 +57,7 @@ impl Which {
     pub(crate) fn ready(&self, output: Option<&Path>) -> Result<Broker, Failure> {
         let Some(target) = &self.target else { return self.as_it_runs() };
         let target = Target::parse(target)?;
+        target.check_fresh()?;
         target.check_installed()?;
         let output = output.ok_or_else(|| Failure::usage("--target asks for --output"))?;
         // Of a bare name the parent is an empty path.

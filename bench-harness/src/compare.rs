@@ -1,4 +1,4 @@
-//! Targets against each other: the same workload, in turns, several rounds, each run on a fresh folder.
+//! Targets against each other: the same workload, in turns, several rounds.
 
 use std::fs;
 
@@ -17,13 +17,16 @@ use table::Table;
 mod table;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "A target is NAME-OR-FILE[,fsync=every-ack|os][,label=NAME]; one that runs already is
-external,bootstrap=HOST:PORT[,pid=N][,data=DIR]. Ratios are to the first target.
+#[command(
+    after_help = "A target is NAME-OR-FILE[,fsync=every-ack|os][,label=NAME][,run-in=TIME]; one that runs already is
+external,bootstrap=HOST:PORT[,pid=N][,data=DIR]. Ratios are to the first target. Each run has a fresh broker; with run-in there is
+one for all runs, which has had the load for so long before: a JVM takes minutes to get fast.
 
 Examples:
   millstream-bench compare --target millstream --target kafka --workload paced-1k
   millstream-bench compare --target millstream --target kafka --target kafka,fsync=os --workload small-100b --rounds 5
-  millstream-bench compare --target millstream --target millstream --workload paced-1k      how large the noise is")]
+  millstream-bench compare --target millstream --target millstream --workload paced-1k      how large the noise is"
+)]
 pub(crate) struct Args {
     /// What to compare; to be given at least twice
     #[arg(long = "target", short, required = true, value_name = "TARGET")]

@@ -57,6 +57,7 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     if let Some(target) = targets.iter().find(|target| target.file.start.is_none()) {
         return Err(Failure::usage(format!("{}: what was not started here is not killed", target.label)));
     }
+    targets.iter().try_for_each(Target::check_fresh)?;
     targets.iter().try_for_each(Target::check_installed)?;
     let session = args.grounds.session("recovery")?;
     let mut documents: Vec<Document> =

@@ -1,5 +1,7 @@
 //! Where a command that starts brokers has its results and the brokers' data, and what it does between runs.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -43,6 +45,8 @@ pub(crate) struct Session {
     settle: Duration,
     machine: serde_json::Value,
     limits: Limits,
+    /// Brokers that were run in, between their runs; by label.
+    kept: RefCell<BTreeMap<String, Running>>,
 }
 
 impl Grounds {
@@ -69,7 +73,14 @@ impl Site {
         }
         let machine = crate::machine::facts(Some(&scratch));
         let settle = Duration::from_secs_f64(self.settle);
-        Ok(Session { output: output.to_owned(), scratch, settle, machine, limits: self.limits.clone() })
+        Ok(Session {
+            output: output.to_owned(),
+            scratch,
+            settle,
+            machine,
+            limits: self.limits.clone(),
+            kept: RefCell::default(),
+        })
     }
 
     /// Whether the command line names a place or a limit.
@@ -90,11 +101,24 @@ impl Session {
 
     /// A fresh broker; `name` is that of its log.
     pub(crate) fn start(&self, target: &Target, limits: &Limits, name: &str) -> Result<Running, Failure> {
-        // What the run before has left in the page cache is written now, not beside the next run.
-        rustix::fs::sync();
-        thread::sleep(self.settle);
+        self.settle();
         let place = Place { scratch: self.scratch.clone(), log: self.output.join(format!("{name}.log")) };
         Running::start(target, limits, &place)
+    }
+
+    /// What the run before has left in the page cache is written now, not beside the next run.
+    pub(crate) fn settle(&self) {
+        rustix::fs::sync();
+        thread::sleep(self.settle);
+    }
+
+    /// A broker waits for its next run, until the session is closed.
+    pub(crate) fn keep(&self, running: Running) {
+        self.kept.borrow_mut().insert(running.facts().name.clone(), running);
+    }
+
+    pub(crate) fn take_kept(&self, target: &Target) -> Option<Running> {
+        self.kept.borrow_mut().remove(&target.label)
     }
 
     /// A document among the results, whole or not at all.
@@ -105,6 +129,7 @@ impl Session {
 
     /// Removes the folder of the data if it was made for this and nothing is in it.
     pub(crate) fn close(self) {
+        drop(self.kept);
         if self.scratch.parent() == fs::canonicalize(&self.output).ok().as_deref() {
             // Not empty: something could not be wiped, and was told.
             let _ = fs::remove_dir(&self.scratch);
@@ -165,7 +190,7 @@ impl Session {
     pub(crate) fn of_test(output: &Path) -> Self {
         let (scratch, settle) = (output.join("scratch"), Duration::ZERO);
         let (machine, limits) = (serde_json::Value::Null, Limits::default());
-        Self { output: output.to_owned(), scratch, settle, machine, limits }
+        Self { output: output.to_owned(), scratch, settle, machine, limits, kept: RefCell::default() }
     }
 }
 

@@ -1,5 +1,5 @@
 //! Latency against rate: what a target can take at most, what 10 to 90 % of that feels like, and the highest rate at
-//! which a percentile stays below a limit. Each point is a run on a fresh broker.
+//! which a percentile stays below a limit. Each point is a run of its own.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -68,6 +68,7 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
             break;
         }
         let sweep = Sweep::run(&session, target, &workload, args, &mut load)?;
+        drop(session.take_kept(target));
         let text = sweep.markdown();
         println!("{text}");
         markdown += &text;

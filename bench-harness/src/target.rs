@@ -8,6 +8,7 @@ pub(crate) use limits::Limits;
 pub(crate) use process::Running;
 
 use crate::failure::Failure;
+use crate::run::seconds;
 
 mod file;
 pub(crate) mod folder;
@@ -69,7 +70,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
     }
 }
 
-/// A target as a command line asks for it: `NAME-OR-PATH[,fsync=...][,label=...]`, and for one that runs already
+/// A target as a command line asks for it: `NAME-OR-PATH[,fsync=...][,label=...][,run-in=TIME]`, and for one that runs already
 /// `bootstrap=HOST:PORT`, `pid=N` (of a cluster `pid=N+N+N`), `data=DIR`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Target {
@@ -77,6 +78,8 @@ pub(crate) struct Target {
     pub(crate) file: TargetFile,
     pub(crate) fsync: Fsync,
     pub(crate) version: Option<String>,
+    /// Seconds of load before its first run; it then stays for all of them. None: each run has a fresh one.
+    pub(crate) run_in_s: Option<f64>,
     bootstrap: Option<String>,
     /// One, or those of a cluster.
     pids: Vec<u32>,
@@ -99,6 +102,7 @@ impl Target {
             label: file.name.clone(),
             fsync: file.fsync,
             version: None,
+            run_in_s: None,
             bootstrap: None,
             pids: Vec::new(),
             data: None,
@@ -114,6 +118,7 @@ impl Target {
                 }
                 "label" if is_name(value) => value.clone_into(&mut target.label),
                 "label" => return Err(wrong("letters, digits, `-`, `_` and `.` make a label")),
+                "run-in" => target.run_in_s = Some(seconds(value).map_err(|why| wrong(&why))?),
                 "bootstrap" | "pid" | "data" if is_started => {
                     return Err(wrong("only of a target that is not started here"));
                 }
@@ -124,7 +129,7 @@ impl Target {
                         pids.map_err(|_| wrong("a process's number is asked, or several as 1+2+3"))?;
                 }
                 "data" => target.data = Some(PathBuf::from(value)),
-                _ => return Err(wrong("known keys are fsync, label, bootstrap, pid and data")),
+                _ => return Err(wrong("known keys are fsync, label, run-in, bootstrap, pid and data")),
             }
         }
         let durability = target.file.stands_for_durability(target.fsync);
@@ -151,6 +156,12 @@ impl Target {
             }
         }
         Ok(targets)
+    }
+
+    /// For commands that measure one broker once.
+    pub(crate) fn check_fresh(&self) -> Result<(), Failure> {
+        let refusal = |_| Err(Failure::usage(format!("{}: run-in is for compare and sweep", self.label)));
+        self.run_in_s.map_or(Ok(()), refusal)
     }
 
     /// Before anything is measured: whether everything is there to start it with.

@@ -1,4 +1,5 @@
-//! One run on a broker of its own: started on a fresh folder, loaded, watched, stopped, wiped.
+//! One run on a broker of its own: started on a fresh folder, loaded, watched, stopped, wiped. Or one of several on a broker that was
+//! run in.
 
 use std::path::PathBuf;
 
@@ -9,8 +10,8 @@ use crate::load::{self, Client, Observer};
 use crate::result::{Outcome, RunResult, Second, TargetFacts};
 use crate::run::seconds;
 use crate::session::{Grounds, Session};
-use crate::stop::Stop;
-use crate::target::{Limits, Target};
+use crate::stop::{self, Stop};
+use crate::target::{Limits, Running, Target};
 use crate::workload::{self, Workload};
 
 /// What commands that run a workload on brokers have in common.
@@ -85,7 +86,7 @@ impl Options {
 }
 
 impl Session {
-    /// Runs the workload on a fresh broker; `name` is that of its files.
+    /// Runs the workload once; `name` is that of its files.
     pub(crate) fn run(
         &self,
         target: &Target,
@@ -94,7 +95,7 @@ impl Session {
         name: &str,
         load: &mut Load<'_>,
     ) -> Trial {
-        let mut running = match self.start(target, limits, name) {
+        let mut running = match self.broker(target, limits, workload, name, load) {
             Ok(running) => running,
             Err(failure) => return Trial { file: None, result: None, trouble: Some(failure.to_string()) },
         };
@@ -118,11 +119,13 @@ impl Session {
             result.target = running.facts().clone();
             result.machine = self.machine().clone();
             result.command = std::env::args().collect();
-            if let Some(why) = ended {
+            if let Some(why) = ended.clone() {
                 result.outcome = Outcome::Incomplete { why };
             }
         }
-        if let Err(failure) = running.stop() {
+        if target.run_in_s.is_some() && ended.is_none() {
+            self.keep(running);
+        } else if let Err(failure) = running.stop() {
             eprintln!("warning: {failure}");
         }
         let file = result.as_ref().map(|result| self.write(&format!("{name}.json"), result));
@@ -130,6 +133,31 @@ impl Session {
             file.and_then(|written| written.map_err(|failure| trouble = Some(failure.to_string())).ok());
         let trouble = trouble.or_else(|| result.as_ref().and_then(what_is_wrong));
         Trial { file, result, trouble }
+    }
+
+    /// For the next run.
+    fn broker(
+        &self,
+        target: &Target,
+        limits: &Limits,
+        workload: &Workload,
+        name: &str,
+        load: &mut Load<'_>,
+    ) -> Result<Running, Failure> {
+        let Some(mut left_s) = target.run_in_s else { return self.start(target, limits, name) };
+        if let Some(running) = self.take_kept(target) {
+            self.settle();
+            return Ok(running);
+        }
+        let running = self.start(target, limits, name)?;
+        // Whole runs: no more is on the disk than one writes, and a JVM has seen topics and clients come and go.
+        while left_s > 0.0 && !stop::was_told() {
+            let mut shown = Live::new(workload, &format!("{}, running in", target.label));
+            load(workload, running.facts(), &Stop::default(), &mut shown).map_err(Failure::failed)?;
+            left_s -= (workload.warm_up_s + workload.duration_s).max(1.0);
+        }
+        self.settle();
+        Ok(running)
     }
 }
 

@@ -96,6 +96,28 @@ fn targets_take_turns_and_everything_is_kept() {
 }
 
 #[test]
+fn a_target_that_is_run_in_stays_and_its_first_loads_do_not_count() {
+    let session = Session::of_test(&scratch("compare-run-in"));
+    let workload = Workload { warm_up_s: 2.0, duration_s: 8.0, ..workload() };
+    let mut kept = fake(SERVE, "");
+    (kept.label, kept.run_in_s) = ("kept".into(), Some(25.0));
+    let mut pids = Vec::new();
+    let mut load = |_: &Workload, facts: &TargetFacts, _: &Stop, _: &mut dyn Observer| {
+        pids.push(facts.pid.unwrap());
+        Ok(result(pids.len() as f64))
+    };
+    let comparison =
+        run(&session, &[kept, fake(SERVE, "")], &Limits::default(), &workload, 2, &mut load).unwrap();
+    let counted = comparison.results.iter().map(|(_, result)| result.latency.as_ref().unwrap().ack.p99_us);
+    assert_eq!(counted.collect::<Vec<_>>(), [4.0, 5.0, 6.0, 7.0]);
+    let is_kept: Vec<bool> = pids.iter().map(|pid| *pid == pids[0]).collect();
+    assert_eq!(is_kept, [true, true, true, true, false, true, false]);
+    assert_ne!(pids[4], pids[6]);
+    session.close();
+    assert!(!fs::exists(format!("/proc/{}", pids[0])).unwrap(), "it ends with the session");
+}
+
+#[test]
 fn a_target_that_dies_leaves_what_there_is_marked_incomplete() {
     let output = scratch("dies");
     let session = Session::of_test(&output);

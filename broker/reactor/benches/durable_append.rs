@@ -15,6 +15,7 @@ use protocol::records::builder::BatchBuilder;
 use reactor::machine::Main;
 use reactor::{Kind, Plan, host, start};
 use storage::cache::TailCache;
+use storage::commit_log::CommitLog;
 use storage::disk::Class;
 use storage::log::{Log, LogConfig, LogDir, Offsets, Stamp};
 
@@ -64,29 +65,36 @@ async fn append_for(time: Duration) -> Took {
     let disk = host().disks().remove(0);
     let dir = LogDir { topic: "probe".to_owned(), partition: 0, topic_id: Uuid([1; 16]) };
     let cache = Rc::new(TailCache::new(16 << 20));
+    let commit_log = CommitLog::new(disk.clone(), 0, 1, host().random(), 32 << 20);
+    commit_log.prepare().await.unwrap();
     let log = Log::open(disk, dir, LogConfig::default(), None, cache, host().wall_ms()).await.unwrap();
+    log.commit_with(commit_log.clone());
     let batch = batch();
     // The raw loop writes into a file that is there, of blocks that have been written.
     for _ in 0..WARM_APPENDS {
-        append(&log, &batch).await;
+        append(&log, &commit_log, &batch).await;
     }
     let mut times = Histogram::new(3).unwrap();
     let (start, cpu) = (Instant::now(), disk::cpu_us());
     while start.elapsed() < time {
         let began = Instant::now();
-        append(&log, &batch).await;
+        append(&log, &commit_log, &batch).await;
         times.record(began.elapsed().as_nanos() as u64).unwrap();
     }
     Took { times, elapsed: start.elapsed(), cpu_us: disk::cpu_us() - cpu }
 }
 
-async fn append(log: &Rc<Log>, batch: &[u8]) {
+async fn append(log: &Rc<Log>, commit_log: &Rc<CommitLog>, batch: &[u8]) {
     let stamp = Stamp { leader_epoch: 0, log_append_time: None, offsets: Offsets::Assign };
     let appended = log.append(batch, stamp, host().wall_ms()).unwrap();
     log.flush().await;
     log.durable(appended.last_offset + 1).await.unwrap();
     if log.wants_upkeep() {
         host().spawn(Class::Background, log.upkeep());
+    }
+    if commit_log.wants_upkeep() {
+        let upkeep = commit_log.upkeep();
+        host().spawn(Class::Background, Box::pin(async { upkeep.await.unwrap() }));
     }
 }
 
