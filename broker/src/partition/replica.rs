@@ -256,10 +256,11 @@ impl Partition {
 
     /// Followers, or this log, have come further.
     pub(crate) fn advance(&self) {
-        let Some(replica) = self.replica.borrow().clone() else { return };
         let Some(log) = self.log() else { return };
-        let before = replica.high_watermark.get();
         let end = log.durable_offset();
+        // Else what it knows of ended transactions would pile up until somebody reads.
+        let Some(replica) = self.replica.borrow().clone() else { return log.replicated_up_to(end) };
+        let before = replica.high_watermark.get();
         let now = match &*replica.role.borrow() {
             Role::Leader(Some(leadership)) => {
                 let (limits, now_ms) = (self.limits_of(&replica), now_ms());

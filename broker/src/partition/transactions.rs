@@ -89,3 +89,75 @@ impl Partition {
         self.append_own(log, &batch)
     }
 }
+
+#[cfg(test)]
+#[allow(clippy::disallowed_methods, reason = "a log needs a folder")]
+mod tests {
+    use std::sync::Arc;
+    use std::{env, fs, process};
+
+    use cluster::metadata::Image;
+    use protocol::ids::Uuid;
+    use protocol::records::builder::BatchBuilder;
+    use reactor::{Pin, Plan};
+    use storage::log::LogDir;
+
+    use super::*;
+    use crate::config::{CommandLine, Config, Sources};
+    use crate::partition::home::{Cluster, Home, Place};
+    use crate::partition::settings::TopicSettings;
+
+    /// One that no other broker has.
+    fn alone() -> Rc<Partition> {
+        let sources = Sources {
+            file: None,
+            environment: Vec::new(),
+            command_line: &CommandLine::default(),
+            cpus: 1,
+            host_name: "here",
+            read: |_| Err("there are no files".to_owned()),
+        };
+        let config = Config::load(&sources).unwrap();
+        let nobody = Cluster {
+            start_leader_epoch: |_| unreachable!(),
+            propose_isr: |_, _| unreachable!(),
+            repair: |_| unreachable!(),
+        };
+        let place = Place { path: "data".into(), is_log_dir: true };
+        let home = Home::all(&config, &[place], &Rc::default(), nobody).remove(0);
+        let settings = TopicSettings::of(&Image::new("ours"), &config, "t");
+        let dir = LogDir { topic: "t".to_owned(), partition: 0, topic_id: Uuid([7; 16]) };
+        Rc::new(Partition::new(dir, 0, Rc::new(settings), None, home))
+    }
+
+    #[test]
+    fn nothing_stays_of_a_transaction_that_is_over_though_nobody_reads() {
+        let main = || -> LocalFuture<'static, ()> {
+            Box::pin(async {
+                let partition = alone();
+                let log = partition.opened().await.unwrap();
+                let header = BatchHeader {
+                    producer_id: 7,
+                    producer_epoch: 0,
+                    transactional: true,
+                    ..Default::default()
+                };
+                let mut batch = BatchBuilder::new(header);
+                batch.append(0, None, Some(b"paid"), &[]).unwrap();
+                partition.append_own(&log, &batch.build().unwrap()).unwrap();
+                let producer = ProducerEpoch { producer_id: 7, epoch: 1 };
+                let marker = Marker { producer, is_commit: true, coordinator_epoch: 0, raises_epoch: true };
+                let ended = partition.end_transaction(marker);
+                assert_eq!(log.producers().first_unstable_offset(), Some(0), "its marker may still be lost");
+                ended.await.unwrap();
+                assert_eq!(log.producers().first_unstable_offset(), None);
+            })
+        };
+        let folder = env::temp_dir().join(format!("millstream-transactions-{}", process::id()));
+        fs::create_dir_all(&folder).unwrap();
+        let plan = Plan { pin: Pin::Off, ..Plan::new(1, vec![folder.clone()]) };
+        let ran = reactor::start(plan, Arc::new(main)).unwrap().join();
+        fs::remove_dir_all(folder).unwrap();
+        ran.unwrap();
+    }
+}
