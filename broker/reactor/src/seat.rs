@@ -5,6 +5,7 @@ use std::future::Future;
 use std::io;
 use std::os::fd::AsFd;
 use std::pin::Pin;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
@@ -147,17 +148,17 @@ impl Seat {
     }
 
     /// A task whose panic stops the machine: a shard that has lost a task is in an unknown state.
-    pub(crate) fn guard(&self, task: LocalFuture<'static, ()>) -> Guarded {
-        Guarded { task, core: self.core, shared: self.shared.clone() }
+    pub(crate) fn guard(self: &Rc<Self>, task: LocalFuture<'static, ()>) -> Guarded {
+        Guarded { task, seat: self.clone() }
     }
 
     /// Stops the machine if it is dropped by a panic of this thread.
-    pub(crate) fn alarm(&self) -> Alarm {
-        Alarm { core: self.core, shared: self.shared.clone() }
+    pub(crate) fn alarm(&self) -> Alarm<'_> {
+        Alarm(self)
     }
 
     /// The task that is a core's main.
-    pub(crate) fn main(&self, main: LocalFuture<'static, ()>) -> Guarded {
+    pub(crate) fn main(self: &Rc<Self>, main: LocalFuture<'static, ()>) -> Guarded {
         let shared = self.shared.clone();
         self.guard(Box::pin(async move {
             main.await;
@@ -168,29 +169,28 @@ impl Seat {
 
 pub(crate) struct Guarded {
     task: LocalFuture<'static, ()>,
-    core: usize,
-    shared: Arc<Shared>,
+    /// Not what all cores share: they would all write to its count of owners, for every task.
+    seat: Rc<Seat>,
 }
 
 impl Future for Guarded {
     type Output = ();
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let _alarm = Alarm { core: self.core, shared: self.shared.clone() };
-        self.task.as_mut().poll(context)
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        let Self { task, seat } = self.get_mut();
+        let _alarm = seat.alarm();
+        task.as_mut().poll(context)
     }
 }
 
-pub(crate) struct Alarm {
-    core: usize,
-    shared: Arc<Shared>,
-}
+pub(crate) struct Alarm<'a>(&'a Seat);
 
-impl Drop for Alarm {
+impl Drop for Alarm<'_> {
     fn drop(&mut self) {
         if thread::panicking() {
-            self.shared.panicked.store(1 + self.core, Ordering::Release);
-            self.shared.stop();
+            let Seat { core, shared, .. } = self.0;
+            shared.panicked.store(1 + core, Ordering::Release);
+            shared.stop();
         }
     }
 }

@@ -11,6 +11,11 @@ use std::thread::{self, ThreadId};
 use crate::mailbox::Mailbox;
 use crate::seat::Guarded;
 
+thread_local! {
+    /// To ask each time is to count the owners of the thread's handle up and down.
+    static THREAD: ThreadId = thread::current().id();
+}
+
 /// The tasks of one core that have been woken and not been polled since.
 pub(super) struct Due {
     count: AtomicUsize,
@@ -21,7 +26,7 @@ pub(super) struct Due {
 impl Due {
     /// Must be called on the thread of its core.
     pub(super) fn new(mailbox: Arc<Mailbox>) -> Arc<Self> {
-        Arc::new(Self { count: AtomicUsize::new(0), thread: thread::current().id(), mailbox })
+        Arc::new(Self { count: AtomicUsize::new(0), thread: THREAD.with(|it| *it), mailbox })
     }
 
     pub(super) fn any(&self) -> bool {
@@ -91,7 +96,9 @@ impl Drop for Counted {
 
 impl Turn {
     fn begin(&self) {
-        if self.is_due.swap(false, Ordering::Relaxed) {
+        // Only its own thread comes here, so two steps do, which cost less than a swap.
+        if self.is_due.load(Ordering::Relaxed) {
+            self.is_due.store(false, Ordering::Relaxed);
             self.due.subtract();
         }
     }
@@ -109,14 +116,15 @@ impl Wake for Turn {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        if thread::current().id() != self.due.thread {
+        if THREAD.with(|it| *it != self.due.thread) {
             let turn = self.clone();
             self.due.mailbox.post(Box::new(move || turn.wake()));
             return;
         }
-        if self.ended.load(Ordering::Relaxed) || self.is_due.swap(true, Ordering::Relaxed) {
+        if self.ended.load(Ordering::Relaxed) || self.is_due.load(Ordering::Relaxed) {
             return;
         }
+        self.is_due.store(true, Ordering::Relaxed);
         self.due.add();
         // Before the first poll a task is due, so that it does not come this far.
         if let Some(waker) = self.waker.get() {
@@ -142,9 +150,10 @@ mod tests {
         fn ring(&self) {}
     }
 
-    fn seat() -> Seat {
+    fn seat() -> Rc<Seat> {
         let mailbox = Arc::new(Mailbox::new(Box::new(Silent)));
-        Seat::new(0, None, CorePlan::default(), Arc::new(Shared::new(vec![mailbox], Vec::new(), Vec::new())))
+        let shared = Shared::new(vec![mailbox], Vec::new(), Vec::new());
+        Rc::new(Seat::new(0, None, CorePlan::default(), Arc::new(shared)))
     }
 
     fn poll(task: &mut Counted) -> Poll<()> {
