@@ -40,10 +40,10 @@ impl<'a> BatchView<'a> {
 }
 
 #[derive(Debug)]
-pub struct Outlines<'a>(Way<'a>);
+pub struct Outlines<'a>(pub(super) Way<'a>);
 
 #[derive(Debug)]
-enum Way<'a> {
+pub(super) enum Way<'a> {
     Held(Records<'a>),
     Passing(Passing<'a>),
 }
@@ -59,7 +59,7 @@ impl<'a> Iterator for Outlines<'a> {
     }
 }
 
-struct Passing<'a> {
+pub(super) struct Passing<'a> {
     source: Box<dyn Read + 'a>,
     codec: Codec,
     window: Box<[u8]>,

@@ -8,6 +8,7 @@ use std::fmt;
 use super::batch::{self, BatchError, BatchHeader, BatchView, NO_TIMESTAMP, next_len};
 use super::builder::{BatchBuilder, BatchFull};
 use super::compression::{Codec, DecompressError, Decompressor};
+use super::outline::{Outlines, Way};
 use super::record::{Record, RecordError};
 use crate::error_code::ErrorCode;
 
@@ -206,12 +207,27 @@ fn walk(
     now_ms: i64,
     decompressor: &mut Decompressor,
 ) -> Result<Seen, Refusal> {
+    let bytes_max = if rules.compacted { rules.rewritten_bytes_max() } else { rules.unpacked_bytes_max };
+    match batch.outlines(decompressor, bytes_max)? {
+        // Nearly all: a loop of their own keeps a record in registers.
+        Outlines(Way::Held(records)) => check_records(batch, records, rules, now_ms),
+        passing => check_records(batch, passing, rules, now_ms),
+    }
+}
+
+fn check_records<'a>(
+    batch: &BatchView<'_>,
+    records: impl Iterator<Item = Result<Record<'a>, RecordError>>,
+    rules: &Rules,
+    now_ms: i64,
+) -> Result<Seen, Refusal> {
     let mut seen = Seen { max_timestamp: NO_TIMESTAMP, offsets_are_dense: true };
     let mut refused = Vec::new();
     let is_compressed = batch.codec() != Some(Codec::None);
-    let bytes_max = if rules.compacted { rules.rewritten_bytes_max() } else { rules.unpacked_bytes_max };
-    for (index, record) in (0..).zip(batch.outlines(decompressor, bytes_max)?) {
+    let mut index = -1;
+    for record in records {
         let record = record?;
+        index += 1;
         if is_compressed && record.len() > rules.record_bytes_max {
             let (bytes, bytes_max) = (record.len(), rules.record_bytes_max);
             return Err(RecordError::TooLong { bytes, bytes_max }.into());
@@ -227,6 +243,7 @@ fn walk(
     if refused.is_empty() { Ok(seen) } else { Err(Refusal::Records(refused)) }
 }
 
+#[inline(always)]
 fn check_record(
     batch: &BatchView<'_>,
     record: &Record<'_>,

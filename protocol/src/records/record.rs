@@ -104,6 +104,8 @@ impl<'a> Record<'a> {
         Self { attributes, timestamp_delta, offset_delta, key, value: None, headers, len }
     }
 
+    /// Every produced record comes here. Inlined, with all that it calls, nothing is made of what its caller does not look at.
+    #[inline(always)]
     fn read(r: &mut Reader<'a>) -> Result<Self, RecordError> {
         let len = usize::try_from(r.varint()?).map_err(|_| RecordError::BadLength)?;
         let mut body = Reader::with_budget(r.take(len)?, 0);
@@ -121,6 +123,7 @@ impl<'a> Record<'a> {
 }
 
 /// Kafka: every negative length is null.
+#[inline(always)]
 fn nullable<'a>(r: &mut Reader<'a>) -> Result<Option<&'a [u8]>, RecordError> {
     match usize::try_from(r.varint()?) {
         Ok(len) => Ok(Some(r.take(len)?)),
@@ -140,6 +143,7 @@ impl<'a> Header<'a> {
         String::from_utf8_lossy(self.key)
     }
 
+    #[inline(always)]
     fn read(r: &mut Reader<'a>) -> Result<Self, RecordError> {
         let key_len = usize::try_from(r.varint()?).map_err(|_| RecordError::BadHeader)?;
         Ok(Self { key: r.take(key_len)?, value: nullable(r)? })
@@ -154,6 +158,7 @@ pub struct Headers<'a> {
 }
 
 impl<'a> Headers<'a> {
+    #[inline(always)]
     fn read(body: &mut Reader<'a>) -> Result<Self, RecordError> {
         let count = usize::try_from(body.varint()?).map_err(|_| RecordError::BadHeader)?;
         let bytes = body.rest();
@@ -213,6 +218,7 @@ enum State {
 impl<'a> Iterator for Records<'a> {
     type Item = Result<Record<'a>, RecordError>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.state == State::Ended {
             return None;
@@ -257,6 +263,7 @@ impl<'a> BatchView<'a> {
         self.base_offset().wrapping_add(record.offset_delta.into())
     }
 
+    #[inline]
     pub fn timestamp_of(&self, record: &Record<'_>) -> i64 {
         if self.has_log_append_time() {
             self.max_timestamp()
