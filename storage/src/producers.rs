@@ -154,8 +154,7 @@ impl Producers {
 
     /// The batch is in the log at `base_offset`. Checks nothing: on replay the log is right.
     pub fn apply(&mut self, batch: &Batch, base_offset: i64, timestamp: i64) {
-        let is_known = self.entries.contains_key(&batch.producer_id);
-        if !is_known && self.entries.len() >= PRODUCERS_MAX {
+        if self.entries.len() >= PRODUCERS_MAX && !self.entries.contains_key(&batch.producer_id) {
             self.forget_longest_silent();
         }
         let producer = self.entries.entry(batch.producer_id).or_default();

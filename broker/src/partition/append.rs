@@ -143,7 +143,7 @@ impl Partition {
                 // It may have moved meanwhile.
                 log = self.opened().await.map_err(|error| Outcome::refused(error_code(&error)))?;
                 self.check_leads(&log, by_all)?;
-                self.append_judged(&log, &batch)?
+                self.append_judged(&log, &batch, host().wall_ms())?
             }
         };
         Ok(self.durable(&log, appended, by_all))
@@ -163,16 +163,16 @@ impl Partition {
         let batch = only_batch(&produced.records, produced.version).map_err(Outcome::from)?;
         let unpacked_bytes_max = batch.batch_len().saturating_mul(UNPACK_FACTOR).max(UNPACKED_BYTES_MIN);
         let rules = Rules { unpacked_bytes_max, ..self.settings.borrow().rules };
-        let judged = accept(batch, &rules, host().wall_ms(), &mut self.home().decompressor.borrow_mut());
+        let now_ms = host().wall_ms();
+        let judged = accept(batch, &rules, now_ms, &mut self.home().decompressor.borrow_mut());
         if let Err(Refusal::Malformed(RecordError::Decompress(DecompressError::TooLarge { .. }))) = judged {
             return Err(Stopped::TakesLong);
         }
         let batch = judged.map_err(|refusal| Outcome::from(refusal).of(log))?;
-        Ok(self.append_judged(log, &batch)?)
+        Ok(self.append_judged(log, &batch, now_ms)?)
     }
 
-    fn append_judged(self: &Rc<Self>, log: &Rc<Log>, batch: &[u8]) -> Result<Appended, Outcome> {
-        let now_ms = host().wall_ms();
+    fn append_judged(self: &Rc<Self>, log: &Rc<Log>, batch: &[u8], now_ms: i64) -> Result<Appended, Outcome> {
         let stamp = Stamp {
             leader_epoch: self.leader_epoch.get(),
             log_append_time: self.settings.borrow().rules.log_append_time.then_some(now_ms),
@@ -213,7 +213,7 @@ impl Partition {
         // Order: asked in the turn of the append, or the offsets could be another batch's by then.
         let durable = log.durable(appended.last_offset + 1);
         let replicated = (by_all && !self.is_alone()).then(|| self.replicated(log, appended.last_offset + 1));
-        let (home, dir, began_ns) = (self.home(), self.dir.clone(), host().now_ns());
+        let (this, home, began_ns) = (self.clone(), self.home(), host().now_ns());
         Box::pin(async move {
             let durable = durable.await;
             home.metrics.became_durable(host().now_ns() - began_ns);
@@ -221,7 +221,7 @@ impl Partition {
                 && error.passes()
                 && home.may_tell_of_shortage()
             {
-                tracing::error!(partition = %dir, %error, "records are refused for now");
+                tracing::error!(partition = %this.dir, %error, "records are refused for now");
             }
             if let (Ok(()), Some(replicated)) = (&durable, replicated)
                 && let Err(error) = replicated.await
