@@ -2,6 +2,7 @@
 
 pub(crate) mod connection;
 mod follow;
+mod frames;
 pub(crate) mod listener;
 mod replies;
 mod throttle;

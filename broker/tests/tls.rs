@@ -215,11 +215,36 @@ fn what_comes_with_the_end_of_the_handshake_is_answered() {
     socket.write_all(&all).expect("it is listened to");
     let mut stream = rustls::Stream::new(&mut session, &mut socket);
     for _ in 0..REQUESTS {
-        let mut length = [0; 4];
-        stream.read_exact(&mut length).expect("an answer");
-        let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-        stream.read_exact(&mut answer).expect("an answer");
-        assert_eq!(answer[..4], [0, 0, 0, 7]);
+        assert_eq!(session::answer(&mut stream).expect("an answer")[..4], [0, 0, 0, 7]);
+    }
+}
+
+/// Records of TLS and frames end in different places, and each frame has room for itself alone.
+#[test]
+fn requests_of_any_size_are_answered_wherever_records_and_packets_end() {
+    let broker = Encrypted::start("tls-pieces", &[("ssl.keystore.location", &key("server.pem"))]);
+    let mut stream = broker.served(&session::client(None)).expect("it is served");
+    // ApiVersions 3, whose header has a tagged field of some length that nobody knows.
+    let request = |(number, bytes): (u32, u32)| {
+        let varint = [bytes as u8 | 0x80, (bytes >> 7) as u8 | 0x80, (bytes >> 14) as u8];
+        let head = [&[0, 18, 0, 3][..], &number.to_be_bytes(), &[0xff, 0xff, 1, 9], &varint].concat();
+        let frame = [&head[..], &vec![7; bytes as usize], b"\x02a\x021\x00"].concat();
+        [&(frame.len() as u32).to_be_bytes()[..], &frame].concat()
+    };
+    let sizes = [0, 1_000_000, 3, 16_360, 70_000, 70_001, 1, 300_000, 40_000, 0];
+    let all: Vec<u8> = (0..).zip(sizes).flat_map(request).collect();
+    for piece in [all.len(), 100_003, 16_384, 1_001] {
+        for (at, part) in all.chunks(piece).enumerate() {
+            stream.write_all(part).expect("it is listened to");
+            if at % 7 == 3 {
+                stream.conn.refresh_traffic_keys().expect("TLS 1.3");
+                thread::sleep(Duration::from_millis(7));
+            }
+        }
+        for number in 0..sizes.len() as u32 {
+            let answer = session::answer(&mut stream).expect("an answer");
+            assert_eq!(answer[..6], [&number.to_be_bytes()[..], &[0, 0]].concat(), "in pieces of {piece}");
+        }
     }
 }
 

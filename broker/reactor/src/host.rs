@@ -104,6 +104,11 @@ pub trait Conn {
     /// none, as the machine then makes room for. So an idle connection holds no buffer. 0 bytes: the
     /// peer is done. Dropping the future loses nothing.
     fn read<'a>(&'a self, into: &'a mut BytesMut) -> LocalFuture<'a, io::Result<usize>>;
+    /// For who knows that so many bytes are on their way, and need not be woken for each packet: resolves when they are there
+    /// to be read, or earlier. A peer may never send them, so race it with a sleep.
+    fn arrived(&self, _bytes: usize) -> LocalFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
     /// Writes all of a gather list, in order. If the future is dropped, part of it may have been sent:
     /// close the connection then.
     fn write<'a>(&'a self, gather: &'a [Bytes]) -> LocalFuture<'a, io::Result<()>>;

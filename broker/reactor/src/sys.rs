@@ -2,7 +2,8 @@
 #![allow(unsafe_code)]
 
 use std::io::{self, IoSlice};
-use std::os::fd::AsFd;
+use std::net::TcpStream;
+use std::os::fd::{AsFd, AsRawFd};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use socket2::SockRef;
@@ -19,6 +20,33 @@ pub(crate) fn receive(stream: &impl AsFd, into: &mut BytesMut) -> io::Result<usi
 pub(crate) fn receive_slice(stream: &impl AsFd, into: &mut [u8]) -> io::Result<usize> {
     let flags = rustix::net::RecvFlags::DONTWAIT;
     Ok(rustix::net::recv(stream, into, flags)?.0)
+}
+
+/// While it is held, a socket counts as readable only with so many bytes, at its end, or when it has no room for more.
+pub(crate) struct LowWater<'a>(&'a TcpStream);
+
+impl<'a> LowWater<'a> {
+    pub(crate) fn set(stream: &'a TcpStream, bytes: usize) -> io::Result<Self> {
+        set_low_water(stream, bytes.try_into().unwrap_or(libc::c_int::MAX))?;
+        Ok(Self(stream))
+    }
+}
+
+impl Drop for LowWater<'_> {
+    fn drop(&mut self) {
+        // Small requests would never be heard of.
+        if set_low_water(self.0, 1).is_err() {
+            crate::socket::shut(self.0);
+        }
+    }
+}
+
+fn set_low_water(stream: &TcpStream, bytes: libc::c_int) -> io::Result<()> {
+    let (value, length) = ((&raw const bytes).cast(), size_of_val(&bytes) as libc::socklen_t);
+    // SAFETY: the kernel reads one integer, during the call.
+    let result =
+        unsafe { libc::setsockopt(stream.as_raw_fd(), libc::SOL_SOCKET, libc::SO_RCVLOWAT, value, length) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 /// Sends as much of the gather list from `at` as the socket takes without waiting, and moves `at`.

@@ -7,10 +7,11 @@ use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::Bytes;
 use reactor::{Socket, host};
 
 use super::follow::Follow;
+use super::frames::{BadFrame, Frames};
 use super::replies::{Next, Replies};
 use super::throttle;
 use crate::api;
@@ -18,11 +19,6 @@ use crate::patience::within;
 use crate::shard::Shard;
 use crate::shard::connections::Connection;
 use crate::transport::tls::Session;
-
-/// Room for a read while the connection is quiet, and at most at once: what is reserved follows what
-/// came, never what a length announces.
-const READ_BYTES_MIN: usize = 1 << 10;
-const READ_BYTES_MAX: usize = 256 << 10;
 
 /// How long a client that sends no more may wait for an answer that is not ready.
 const LAST_ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -76,7 +72,9 @@ impl Served {
                 .await
             };
             let told = |end: &End| match end {
-                End::Tls => tracing::info!(peer = %connection.caller.peer, %end, "connection closed"),
+                End::Frame(BadFrame::Tls) => {
+                    tracing::info!(peer = %connection.caller.peer, %end, "connection closed")
+                }
                 end => tracing::debug!(peer = %connection.caller.peer, %end, "connection closed"),
             };
             let departure = departure.inspect_err(told).ok().flatten();
@@ -106,16 +104,15 @@ impl Served {
     async fn read_requests(&self, mut follow: Follow) -> Result<Option<Departure>, End> {
         let Self { shard, connection, number, replies, .. } = self;
         let share = shard.read_budget.share(*number);
-        let mut buffer = BytesMut::new();
-        let mut reserve = READ_BYTES_MIN;
+        let mut frames = Frames::default();
         loop {
             while self.has_room().await
                 && !shard.is_closing()
-                && let Some(frame) = next_frame(&mut buffer, shard.frame_bytes_max(&connection.caller))?
+                && let Some(frame) = frames.next(shard.frame_bytes_max(&connection.caller))?
             {
                 let elsewhere = self.handle(frame, &mut follow)?;
                 if let Some(core) = elsewhere
-                    && buffer.is_empty()
+                    && frames.held_bytes() == 0
                     && let Some((socket, session)) = Box::pin(self.release()).await
                 {
                     return Ok(Some(Departure { core, socket, session, follow: follow.moved() }));
@@ -124,25 +121,13 @@ impl Served {
             if replies.has_ended() || shard.is_closing() {
                 return Ok(None);
             }
-            share.room(buffer.len()).await;
-            if buffer.is_empty() && reserve == READ_BYTES_MIN {
-                // Quiet: no buffer is held while nothing comes; the machine makes room when something does.
-                buffer = BytesMut::new();
-            } else {
-                buffer.reserve(reserve.max(missing(&buffer).min(buffer.len())));
-            }
-            let room = buffer.capacity() - buffer.len();
-            let read = connection.conn.read(&mut buffer).await?;
+            share.room(frames.held_bytes()).await;
+            let read = frames.read(&*connection.conn).await?;
             if read == 0 {
                 return Ok(None);
             }
             shard.metrics.received_bytes.add(read as u64);
             connection.active_ns.set(host().now_ns());
-            reserve = if read == room {
-                (reserve * 2).min(READ_BYTES_MAX)
-            } else {
-                (reserve / 2).max(READ_BYTES_MIN)
-            };
         }
     }
 
@@ -246,54 +231,8 @@ pub(crate) struct Departure {
 enum End {
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("frame of {0} bytes, {1} at most")]
-    FrameSize(i32, usize),
-    #[error("the client speaks TLS, which this listener does not")]
-    Tls,
+    #[error("{0}")]
+    Frame(#[from] BadFrame),
     #[error("refused")]
     Refused,
-}
-
-/// Bytes of the frame under way that have not come yet.
-fn missing(buffer: &[u8]) -> usize {
-    match buffer.first_chunk::<4>() {
-        Some(length) => (i32::from_be_bytes(*length).max(0) as usize + 4).saturating_sub(buffer.len()),
-        None => 0,
-    }
-}
-
-/// What TLS begins with, where a frame has its length.
-const TLS_HANDSHAKE: i32 = 0x1603;
-
-/// Cuts one whole frame, without its length, off the front.
-fn next_frame(buffer: &mut BytesMut, bytes_max: usize) -> Result<Option<Bytes>, End> {
-    let Some(length) = buffer.first_chunk::<4>() else { return Ok(None) };
-    let length = i32::from_be_bytes(*length);
-    match usize::try_from(length) {
-        Ok(bytes) if bytes > 0 && bytes <= bytes_max => {
-            if buffer.len() < 4 + bytes {
-                return Ok(None);
-            }
-            buffer.advance(4);
-            Ok(Some(buffer.split_to(bytes).freeze()))
-        }
-        _ if length >> 16 == TLS_HANDSHAKE => Err(End::Tls),
-        _ => Err(End::FrameSize(length, bytes_max)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn frames_are_cut_one_by_one_and_bad_lengths_refused() {
-        let mut buffer = BytesMut::from(&[0, 0, 0, 2, 7, 8, 0, 0, 0, 1][..]);
-        assert_eq!(next_frame(&mut buffer, 100).unwrap().unwrap(), &[7u8, 8][..]);
-        assert!(next_frame(&mut buffer, 100).unwrap().is_none());
-        assert!(matches!(next_frame(&mut BytesMut::from(&b"\x16\x03\x01\x02\x00"[..]), 100), Err(End::Tls)));
-        for bad in [0i32, -1, i32::MIN, 101] {
-            assert!(next_frame(&mut BytesMut::from(&bad.to_be_bytes()[..]), 100).is_err(), "{bad}");
-        }
-    }
 }

@@ -18,8 +18,10 @@ use storage::disk::{Class, LocalFuture};
 use crate::patience::within;
 use crate::promise::aside_promptly;
 
-/// What is encrypted before it is sent.
+/// What is encrypted before it is sent, and read before it is decrypted.
 const PIECE_BYTES: usize = 256 << 10;
+/// What rustls holds for a reader: a record, and the beginning of the next.
+const HELD_BYTES_MAX: usize = 24 << 10;
 /// How long a farewell may take that nobody waits for.
 const FAREWELL: Duration = Duration::from_secs(1);
 /// What every TLS connection begins with.
@@ -29,14 +31,14 @@ pub(crate) struct Tls {
     under: Rc<dyn Conn>,
     /// None: another core has gone on with it.
     session: RefCell<Option<Box<Connection>>>,
-    /// What came together with the end of the handshake, still encrypted.
-    early: RefCell<BytesMut>,
+    /// What has come and is still encrypted: it came with the end of the handshake, or its reader had no room for it.
+    heard: RefCell<BytesMut>,
     is_sending: Cell<bool>,
     is_closed: Cell<bool>,
 }
 
-/// A connection's keys, on their way to another core.
-pub(crate) struct Session(Box<Connection>);
+/// A connection's keys, and what it has heard and not decrypted, on their way to another core.
+pub(crate) struct Session(Box<Connection>, BytesMut);
 
 impl Tls {
     /// As the one that was connected to.
@@ -66,9 +68,7 @@ impl Tls {
                 under.write(&[greeting]).await?;
             }
             if !session.is_handshaking() {
-                let shaken = Self::resume(under, Session(session));
-                shaken.early.replace(early);
-                return Ok(Rc::new(shaken));
+                return Ok(Rc::new(Self::resume(under, Session(session, early))));
             }
             let mut heard = BytesMut::new();
             if under.read(&mut heard).await? == 0 {
@@ -95,18 +95,18 @@ impl Tls {
 
     /// Goes on with what another core began.
     pub(crate) fn resume(under: Rc<dyn Conn>, session: Session) -> Self {
-        let Session(mut session) = session;
+        let Session(mut session, heard) = session;
         session.set_buffer_limit(Some(PIECE_BYTES));
         let session = RefCell::new(Some(session));
         let [is_sending, is_closed] = [false; 2].map(Cell::new);
-        Self { under, session, early: RefCell::default(), is_sending, is_closed }
+        Self { under, session, heard: RefCell::new(heard), is_sending, is_closed }
     }
 
     /// Lets another core go on. No read or write may be under way or follow.
     pub(crate) fn depart(&self) -> io::Result<(Socket, Session)> {
         let socket = self.under.release()?;
         let session = self.session.take().ok_or(io::ErrorKind::NotConnected)?;
-        Ok((socket, Session(session)))
+        Ok((socket, Session(session, self.heard.take())))
     }
 
     /// The other side's certificate, if it has shown one.
@@ -115,19 +115,25 @@ impl Tls {
         session.as_ref()?.peer_certificates()?.first().map(|it| it.clone().into_owned())
     }
 
-    /// Takes what is decrypted already, then decrypts the rest.
-    fn decrypt(&self, mut heard: &[u8], into: &mut BytesMut) -> io::Result<Heard> {
-        let mut session = self.session.borrow_mut();
+    /// Takes what is decrypted already, then decrypts what was heard, as far as there is room for it.
+    fn decrypt(&self, into: &mut BytesMut) -> io::Result<Decrypted> {
+        let (mut session, mut heard) = (self.session.borrow_mut(), self.heard.borrow_mut());
         let session = session.as_mut().ok_or(io::ErrorKind::NotConnected)?;
         let before = into.len();
+        // A reader's buffer that grew would be copied whole. Who brings no room gets all there is.
+        let len_max = if into.capacity() > before { into.capacity() } else { usize::MAX };
         loop {
-            let is_over = take(session, into)?;
-            if is_over || heard.is_empty() {
+            let is_over = take(session, into, len_max)?;
+            if heard.is_empty() {
+                *heard = BytesMut::new();
                 // rustls gives back the room of a large record when it is about to read.
                 let _ = session.read_tls(&mut Silence);
-                return Ok(Heard { bytes: into.len() - before, is_over });
             }
-            session.read_tls(&mut heard)?;
+            if is_over || heard.is_empty() || into.len() == len_max {
+                return Ok(Decrypted { bytes: into.len() - before, is_over });
+            }
+            let read = session.read_tls(&mut &heard[..])?;
+            heard.advance(read);
             session.process_new_packets().map_err(io::Error::other)?;
             // The refusal goes out with the farewell. Else it would wait for the next answer, and the other side for it.
             if session.wants_write() && session.protocol_version() == Some(ProtocolVersion::TLSv1_2) {
@@ -158,7 +164,7 @@ impl io::Read for Silence {
     }
 }
 
-struct Heard {
+struct Decrypted {
     bytes: usize,
     /// The other side has said that it is done.
     is_over: bool,
@@ -183,40 +189,52 @@ fn listen(session: &mut Connection, heard: &mut BytesMut) -> io::Result<()> {
     Ok(())
 }
 
-/// Moves what is decrypted. True: nothing will follow.
-fn take(session: &mut Connection, into: &mut BytesMut) -> io::Result<bool> {
+/// Moves what is decrypted, until `into` is so long. True: nothing will follow.
+fn take(session: &mut Connection, into: &mut BytesMut, len_max: usize) -> io::Result<bool> {
     let mut reader = session.reader();
-    loop {
+    while into.len() < len_max {
         let bytes = match reader.fill_buf() {
             Ok([]) => return Ok(true),
             Ok(chunk) => {
-                into.extend_from_slice(chunk);
-                chunk.len()
+                let bytes = chunk.len().min(len_max - into.len());
+                into.extend_from_slice(&chunk[..bytes]);
+                bytes
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
             Err(error) => return Err(error),
         };
         reader.consume(bytes);
     }
+    Ok(false)
 }
 
 impl Conn for Tls {
     fn read<'a>(&'a self, into: &'a mut BytesMut) -> LocalFuture<'a, io::Result<usize>> {
         Box::pin(async move {
-            let mut heard = self.decrypt(&self.early.take(), into)?;
-            while heard.bytes == 0 && !heard.is_over {
-                let mut encrypted = BytesMut::new();
-                let room = into.capacity() - into.len();
-                if room > 0 {
-                    encrypted.reserve(room.min(PIECE_BYTES));
+            loop {
+                let Decrypted { bytes, is_over } = self.decrypt(into)?;
+                if bytes > 0 || is_over {
+                    return Ok(bytes);
                 }
-                if self.under.read(&mut encrypted).await? == 0 {
+                let mut heard = match into.capacity() - into.len() {
+                    0 => BytesMut::new(),
+                    // With what frames the records, so that one read fills the room.
+                    room => BytesMut::with_capacity((room + room / 64 + 64).min(PIECE_BYTES)),
+                };
+                if self.under.read(&mut heard).await? == 0 {
                     return Ok(0);
                 }
-                heard = self.decrypt(&encrypted, into)?;
+                self.heard.replace(heard);
             }
-            Ok(heard.bytes)
         })
+    }
+
+    /// They are more on the wire; but some of them may be here already.
+    fn arrived(&self, bytes: usize) -> LocalFuture<'_, ()> {
+        match bytes.saturating_sub(self.heard.borrow().len() + HELD_BYTES_MAX) {
+            0 => Box::pin(std::future::ready(())),
+            bytes => self.under.arrived(bytes),
+        }
     }
 
     fn write<'a>(&'a self, gather: &'a [Bytes]) -> LocalFuture<'a, io::Result<()>> {

@@ -60,7 +60,12 @@ pub(crate) fn say(stream: &mut Stream, id_bytes: u16) -> io::Result<()> {
 }
 
 pub(crate) fn hear(stream: &mut Stream) -> io::Result<()> {
+    answer(stream).map(drop)
+}
+
+pub(crate) fn answer(stream: &mut impl Read) -> io::Result<Vec<u8>> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
-    stream.read_exact(&mut vec![0; u32::from_be_bytes(length) as usize])
+    let mut answer = vec![0; u32::from_be_bytes(length) as usize];
+    stream.read_exact(&mut answer).map(|()| answer)
 }

@@ -20,7 +20,7 @@ use super::pump::yield_now;
 use crate::host::{Conn, Listener, Socket};
 use crate::seat::Seat;
 use crate::socket;
-use crate::sys::{self, Cursor};
+use crate::sys::{self, Cursor, LowWater};
 
 /// Waits until a descriptor is readable (or at its end, or broken: the next call tells).
 async fn readable(driver: &Rc<Driver>, fd: RawFd) -> io::Result<()> {
@@ -144,6 +144,16 @@ impl Connected {
         }
     }
 
+    async fn until_arrived(&self, bytes: usize) {
+        if !self.drained.get() || self.receiving.borrow().is_some() {
+            return;
+        }
+        let Ok(_mark) = LowWater::set(&self.stream, bytes) else { return };
+        // Whatever is wrong with the socket, the next read tells.
+        let _ = readable(&self.driver, self.stream.as_raw_fd()).await;
+        self.drained.set(false);
+    }
+
     /// Waits for what comes next, and takes it by the ring; None if that cannot be.
     async fn receive(&self) -> io::Result<Option<Received>> {
         if self.receiving.borrow().is_none() {
@@ -187,6 +197,10 @@ impl Connected {
 impl Conn for Connected {
     fn read<'a>(&'a self, into: &'a mut BytesMut) -> LocalFuture<'a, io::Result<usize>> {
         Box::pin(self.read_some(into))
+    }
+
+    fn arrived(&self, bytes: usize) -> LocalFuture<'_, ()> {
+        Box::pin(self.until_arrived(bytes))
     }
 
     fn write<'a>(&'a self, gather: &'a [Bytes]) -> LocalFuture<'a, io::Result<()>> {

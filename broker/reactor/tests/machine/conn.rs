@@ -1,10 +1,12 @@
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use reactor::{Conn, host};
+use futures_lite::future::{or, poll_once};
+use reactor::{Conn, Kind, host};
 
-use super::{both, check, sleep_ms, spawn};
+use super::{both, check, kinds, run, sleep_ms, spawn};
 
 /// Accepts connections and sends back what each one sends, until the peer is done.
 fn echo_server() -> SocketAddr {
@@ -54,9 +56,7 @@ fn echo_returns_what_was_sent() {
 #[test]
 fn a_big_gather_list_reaches_a_slow_reader_whole_while_both_sides_write() {
     check(1, || async {
-        let listener = host().listen("127.0.0.1:0".parse().unwrap(), 1).unwrap();
-        let near = host().connect(listener.local()).await.unwrap();
-        let far = host().adopt(listener.accept().await.unwrap()).unwrap();
+        let (near, far) = pair().await;
         // 5000 parts of uneven size, some empty, together 20 MB: more than any socket buffer.
         let whole = pattern(20_000_000);
         let mut gather = Vec::new();
@@ -83,6 +83,51 @@ fn a_big_gather_list_reaches_a_slow_reader_whole_while_both_sides_write() {
         // The other direction was never in the way.
         far.write(&[Bytes::from_static(b"ok")]).await.unwrap();
         assert_eq!(read_exactly(&near, 2).await, b"ok"[..]);
+    });
+}
+
+async fn pair() -> (Rc<dyn Conn>, Rc<dyn Conn>) {
+    let listener = host().listen("127.0.0.1:0".parse().unwrap(), 1).unwrap();
+    let near = host().connect(listener.local()).await.unwrap();
+    (near, host().adopt(listener.accept().await.unwrap()).unwrap())
+}
+
+#[test]
+fn who_waits_for_many_bytes_is_woken_by_the_last_of_them_or_by_the_end() {
+    for kind in kinds() {
+        let main = move || async move {
+            let (near, far) = pair().await;
+            let mut arrived = far.arrived(40_000);
+            for _ in 0..3 {
+                near.write(&[pattern(10_000)]).await.unwrap();
+                sleep_ms(10).await;
+                if poll_once(&mut arrived).await.is_some() {
+                    return assert_eq!(kind, Kind::Portable, "it was woken for a part");
+                }
+            }
+            near.write(&[pattern(10_000)]).await.unwrap();
+            arrived.await;
+            read_exactly(&far, 40_000).await;
+            near.close();
+            far.arrived(40_000).await;
+            assert_eq!(far.read(&mut BytesMut::new()).await.unwrap(), 0);
+        };
+        run(kind, 1, Arc::new(move || Box::pin(main()))).unwrap();
+    }
+}
+
+#[test]
+fn a_few_bytes_are_heard_of_after_many_were_waited_for_in_vain() {
+    check(1, || async {
+        let (near, far) = pair().await;
+        or(far.arrived(40_000), sleep_ms(10)).await;
+        let reading = async move { assert_eq!(read_exactly(&far, 2).await, b"ok"[..]) };
+        let writer = near.clone();
+        both(reading, async move {
+            sleep_ms(10).await;
+            writer.write(&[Bytes::from_static(b"ok")]).await.unwrap();
+        })
+        .await;
     });
 }
 
@@ -170,7 +215,7 @@ fn a_dropped_read_loses_nothing() {
                 host().sleep(std::time::Duration::from_micros(300)).await;
                 Ok(usize::MAX)
             };
-            let outcome = futures_lite::future::or(reading, timeout).await.unwrap();
+            let outcome = or(reading, timeout).await.unwrap();
             assert_eq!(outcome, usize::MAX, "round {round}: nothing was sent yet");
             near.write(&[pattern(10)]).await.unwrap();
             assert_eq!(read_exactly(&far, 10).await, pattern(10));
