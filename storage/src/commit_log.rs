@@ -101,7 +101,7 @@ impl Half {
 
 /// A log, as the commit log knows it.
 pub(crate) trait Guest {
-    /// Everything that was ever on board of a round is on stable storage in its own files when this resolves.
+    /// Everything that has been on board of a round so far is on stable storage in its own files when this resolves.
     fn settle(&self) -> LocalFuture<'_, Result<(), Error>>;
     /// Whether a power cut could take something from its own files that the commit log would bring back.
     fn needs_commit_log(&self) -> bool;

@@ -7,6 +7,7 @@ mod world;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::task::{Context, Waker};
 
 use protocol::ids::Uuid;
 use storage::Error;
@@ -449,6 +450,31 @@ fn appends_of_many_logs_go_together() {
     assert_eq!(after.1.durable_writes - before.1.durable_writes, rounds);
     assert!(core.logs.iter().all(|log| log.durable_offset() == log.end_offset()));
     (0..LOGS).for_each(|at| core.read(at));
+}
+
+#[test]
+fn a_log_that_is_never_quiet_is_flushed_once_when_asked() {
+    for seed in 0..200 {
+        let mut core = Core::new(seed, 1 << 20);
+        if core.config.segment_bytes < 1 << 19 {
+            continue;
+        }
+        core.warm_up();
+        core.warm_up();
+        let before = core.disk.counters().of(Operation::Sync);
+        let mut syncing = core.logs[0].sync();
+        // A slow device: whenever it is asked, more has landed.
+        while syncing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+            core.append(0, 40);
+            core.executor.run();
+            assert!(
+                core.disk.counters().of(Operation::Sync) - before <= 1,
+                "seed {seed}: it is flushed again and again"
+            );
+        }
+        assert_eq!(core.disk.counters().of(Operation::Sync) - before, 1, "seed {seed}");
+        core.crash(true);
+    }
 }
 
 #[test]

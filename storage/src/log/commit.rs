@@ -223,4 +223,4 @@ impl State {
 /// flushed.
 const PACE_BYTES_MAX: usize = 2 * SMALL_BYTES_MAX;
 /// Of a segment. With more, the next flight waits until its file is flushed: a power cut tears no more than recovery looks at.
-const UNSYNCED_BYTES_MAX: usize = 256 << 10;
+const UNSYNCED_BYTES_MAX: usize = 1 << 20;

@@ -206,7 +206,10 @@ impl Log {
         Box::pin(async move { log.sync_written().await })
     }
 
+    /// Up to where the log is now. What lands meanwhile is left: in a busy log something always does, and it would be flushed
+    /// without end.
     pub(super) async fn sync_written(&self) -> Result<(), Error> {
+        let written_offset = self.durable_offset();
         loop {
             let doomed = {
                 let state = self.state.borrow();
@@ -230,11 +233,16 @@ impl Log {
                 continue;
             }
             let Some(segment) = state.segment_mut(base_offset) else { continue };
-            // A segment that was sealed meanwhile is synced anyway.
-            if let Some(open) = &mut segment.open {
+            // A segment that was sealed meanwhile is synced anyway, and another flush may have come further.
+            if let Some(open) = &mut segment.open
+                && open.synced.end.position <= mark.end.position
+            {
                 open.synced = mark;
             }
             state.forget_undo(mark.end.offset);
+            if mark.end.offset >= written_offset {
+                return Ok(());
+            }
         }
     }
 }

@@ -408,6 +408,6 @@ impl Drop for Turn<'_> {
 const UNSYNCED_BYTES_MAX: u64 = 8 << 20;
 /// What a commit log alone would bring back after a power cut, before a flush of the log's own file comes unasked. With four or
 /// sixteen times as much neither latency nor CPU time got less.
-const UNFLUSHED_BYTES_MAX: u64 = 64 << 10;
+const UNFLUSHED_BYTES_MAX: u64 = 256 << 10;
 /// Content without index files, and at least an eighth of it all: what is read again after a crash.
 const UNINDEXED_BYTES_MAX: u32 = 4 << 20;
