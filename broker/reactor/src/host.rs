@@ -1,7 +1,7 @@
 //! What a shard needs of the machine, and the one it runs on.
 
 use std::cell::RefCell;
-use std::io;
+use std::io::{self, IoSlice};
 use std::net::{SocketAddr, TcpStream};
 use std::rc::Rc;
 use std::time::Duration;
@@ -112,6 +112,11 @@ pub trait Conn {
     /// Writes all of a gather list, in order. If the future is dropped, part of it may have been sent:
     /// close the connection then.
     fn write<'a>(&'a self, gather: &'a [Bytes]) -> LocalFuture<'a, io::Result<()>>;
+    /// Writes what can be written without waiting, and says how much that was; perhaps nothing. For bytes that are only lent. No
+    /// other write may be under way.
+    fn write_now(&self, _gather: &[IoSlice<'_>]) -> io::Result<usize> {
+        Ok(0)
+    }
     /// Whether the peer sends no more than what it has sent, though that may not be read yet.
     fn peer_is_done(&self) -> bool;
     /// Ends both directions; pending reads and writes return. After a release it does nothing.

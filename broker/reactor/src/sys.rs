@@ -67,10 +67,14 @@ pub(crate) fn send(stream: &impl AsFd, gather: &[Bytes], at: &mut Cursor) -> io:
         at.part = gather.len();
         return Ok(0);
     }
-    let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
-    let sent = SockRef::from(stream).send_vectored_with_flags(&slices[..used], flags)?;
+    let sent = send_slices(stream, &slices[..used])?;
     at.advance(gather, sent);
     Ok(sent)
+}
+
+/// Sends as much as the socket takes without waiting.
+pub(crate) fn send_slices(stream: &impl AsFd, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+    SockRef::from(stream).send_vectored_with_flags(slices, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL)
 }
 
 /// How far a gather list has been sent.

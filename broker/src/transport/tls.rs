@@ -142,7 +142,7 @@ impl Tls {
         }
     }
 
-    /// Encrypts as much as may be sent at once, and leaves the rest.
+    /// Encrypts as much as may be sent at once, and leaves the rest. Gives what of it the socket did not take from where it lay.
     fn encrypt(&self, gather: &mut &mut [IoSlice<'_>]) -> io::Result<Bytes> {
         let mut session = self.session.borrow_mut();
         let session = session.as_mut().ok_or(io::ErrorKind::NotConnected)?;
@@ -151,7 +151,25 @@ impl Tls {
             return Err(io::ErrorKind::BrokenPipe.into());
         }
         IoSlice::advance_slices(gather, taken);
+        while session.wants_write() && session.write_tls(&mut AtOnce(&*self.under))? > 0 {}
         said(session)
+    }
+}
+
+/// Takes what need not be waited for.
+struct AtOnce<'a>(&'a dyn Conn);
+
+impl Write for AtOnce<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[IoSlice::new(bytes)])
+    }
+
+    fn write_vectored(&mut self, gather: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.0.write_now(gather)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
@@ -244,8 +262,10 @@ impl Conn for Tls {
             IoSlice::advance_slices(&mut slices, 0);
             self.is_sending.set(true);
             while !slices.is_empty() {
-                let piece = self.encrypt(&mut slices)?;
-                self.under.write(&[piece]).await?;
+                let rest = self.encrypt(&mut slices)?;
+                if !rest.is_empty() {
+                    self.under.write(&[rest]).await?;
+                }
             }
             self.is_sending.set(false);
             Ok(())

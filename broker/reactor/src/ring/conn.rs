@@ -4,7 +4,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
-use std::io;
+use std::io::{self, IoSlice};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsRawFd, RawFd};
 use std::pin::Pin;
@@ -205,6 +205,13 @@ impl Conn for Connected {
 
     fn write<'a>(&'a self, gather: &'a [Bytes]) -> LocalFuture<'a, io::Result<()>> {
         Box::pin(self.write_all(gather))
+    }
+
+    fn write_now(&self, gather: &[IoSlice<'_>]) -> io::Result<usize> {
+        match sys::send_slices(&*self.stream, gather) {
+            Err(error) if socket::is_try_again(&error) => Ok(0),
+            sent => sent,
+        }
     }
 
     fn peer_is_done(&self) -> bool {
