@@ -4,7 +4,7 @@
 #   bench-harness/tls.sh [SCRATCH [ROUNDS [MIB]]]      SCRATCH: on the disk to measure; target/tls if not said. Three rounds of 2,000 MiB.
 #
 # A row for each: MiB a second as the client saw it, and the broker's CPU time for a GiB. Client and broker share this machine.
-# RUN_IN: seconds of the same load that Apache Kafka has had before, so that its JVM has compiled; 90 if not said.
+# Both brokers stay for all rounds. RUN_IN: seconds of the same load that Apache Kafka has had before, so that its JVM has compiled; 180 if not said.
 # MILLSTREAM_BIN: the release build of this tree if not said. Java 17 and Maven fetch Apache Kafka, or KAFKA_LIB names its jars.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -15,17 +15,18 @@ jars=$("$root/broker/tests/interop/kafka.sh" jars)
 keys=$root/broker/tests/fixtures/tls
 mkdir -p "$scratch"
 folder=$(mktemp -d "$scratch/tls.XXXX")
-broker=
+declare -A pids=() ports=([millstream]=$((20000 + RANDOM % 10000)))
+ports[kafka]=$((ports[millstream] + 3))
 end() {
   trap - EXIT INT TERM
-  [ -z "$broker" ] || kill -9 "$broker" 2> /dev/null || true
+  [ ${#pids[@]} = 0 ] || { kill -9 "${pids[@]}" && wait "${pids[@]}"; } 2> /dev/null || true
   rm -rf "$folder"
 }
 trap end EXIT INT TERM
 
 # start MAKE PORT
 start() {
-  rm -rf "$folder/$1" && mkdir "$folder/$1"
+  mkdir "$folder/$1"
   cat > "$folder/$1/server.properties" << PROPERTIES
 node.id=1
 process.roles=broker,controller
@@ -48,7 +49,7 @@ PROPERTIES
   else
     "$millstream" start --config "$folder/$1/server.properties" > "$folder/$1/log" 2>&1 < /dev/null &
   fi
-  broker=$!
+  pids[$1]=$!
   for _ in $(seq 600); do
     if (exec 3<> "/dev/tcp/127.0.0.1/$2") 2> /dev/null; then return; fi
     sleep 0.1
@@ -57,7 +58,7 @@ PROPERTIES
   return 1
 }
 
-cpu_ms() { awk -v hertz="$(getconf CLK_TCK)" '{print ($14 + $15) * 1000 / hertz}' "/proc/$broker/stat"; }
+cpu_ms() { awk -v hertz="$(getconf CLK_TCK)" '{print ($14 + $15) * 1000 / hertz}' "/proc/${pids[$1]}/stat"; }
 
 client() { java -Xmx512m -XX:+UseSerialGC -cp "$jars/*" "$@" < /dev/null; }
 
@@ -65,33 +66,29 @@ client() { java -Xmx512m -XX:+UseSerialGC -cp "$jars/*" "$@" < /dev/null; }
 load() {
   local properties=$folder/client.properties topic=$2-$4 before between after written read
   printf '%s\n' "security.protocol=$2" ssl.truststore.type=PEM "ssl.truststore.location=$keys/ca.pem" ssl.enabled.protocols=TLSv1.3 > "$properties"
-  before=$(cpu_ms)
+  before=$(cpu_ms "$1")
   written=$(client org.apache.kafka.tools.ProducerPerformance --topic "$topic" --num-records $((mib * 1024)) --record-size 1024 --throughput -1 --command-config "$properties" \
     --command-property "bootstrap.servers=127.0.0.1:$3" batch.size=262144 linger.ms=5 acks=1 2> "$folder/client.log" | tail -1 | sed 's/.*(\([0-9.]*\) MB.*/\1/')
-  between=$(cpu_ms)
+  between=$(cpu_ms "$1")
   read=$(client org.apache.kafka.tools.ConsumerPerformance --topic "$topic" --num-records $((mib * 1024)) --bootstrap-server "127.0.0.1:$3" --command-config "$properties" --timeout 60000 \
     2> "$folder/client.log" | tail -1 | awk -F', ' '{print $4}')
-  after=$(cpu_ms)
+  after=$(cpu_ms "$1")
   echo "$1 $2 $written $read $before $between $after" | awk -v gib="$mib" '{printf "%-10s  %-9s  %8.0f  %12.2f  %7.0f  %11.2f\n", $1, $2, $3, ($6 - $5) * 1.024 / gib, $4, ($7 - $6) * 1.024 / gib}'
+  # Nothing of it is written back in the next one's time.
+  "$millstream" topic delete "$topic" --yes --bootstrap "127.0.0.1:${ports[$1]}" > /dev/null
+  sleep 1 && sync
 }
 
+# turn MAKE ROUND
+turn() {
+  load "$1" SSL $((ports[$1] + 1)) "$2"
+  load "$1" PLAINTEXT "${ports[$1]}" "$2"
+}
+
+for make in millstream kafka; do start $make "${ports[$make]}"; done
+until=$((SECONDS + ${RUN_IN:-180}))
+while [ $SECONDS -lt $until ]; do turn kafka "run-in-$SECONDS" > /dev/null; done
 echo "target      protocol   written/s  CPU s a GiB   read/s  CPU s a GiB"
-port=$((20000 + RANDOM % 20000))
 for round in $(seq "$rounds"); do
-  for make in millstream kafka; do
-    start $make $port
-    until=$((SECONDS + ${RUN_IN:-90}))
-    while [ $make = kafka ] && [ $SECONDS -lt $until ]; do
-      name=run-in-$SECONDS
-      load $make SSL $((port + 1)) "$name" > /dev/null
-      load $make PLAINTEXT $port "$name" > /dev/null
-      for protocol in SSL PLAINTEXT; do "$millstream" topic delete "$protocol-$name" --yes --bootstrap "127.0.0.1:$port" > /dev/null; done
-    done
-    sleep 2 && sync
-    load $make SSL $((port + 1)) "$round"
-    load $make PLAINTEXT $port "$round"
-    kill "$broker"
-    wait "$broker" 2> /dev/null || true
-    broker=
-  done
+  for make in millstream kafka; do turn $make "$round"; done
 done
