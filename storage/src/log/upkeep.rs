@@ -406,8 +406,8 @@ impl Drop for Turn<'_> {
 
 /// With [`Durability::Written`], what may pile up before a flush comes unasked.
 const UNSYNCED_BYTES_MAX: u64 = 8 << 20;
-/// What a commit log alone would bring back after a power cut, before a flush of the log's own file comes unasked. With four or
-/// sixteen times as much neither latency nor CPU time got less.
+/// What a commit log alone would bring back after a power cut, before a flush of the log's own file comes unasked. With a quarter
+/// of it these flushes fill the device at 60 MB/s over 100 logs; with four times as much latency got no less.
 const UNFLUSHED_BYTES_MAX: u64 = 256 << 10;
 /// Content without index files, and at least an eighth of it all: what is read again after a crash.
 const UNINDEXED_BYTES_MAX: u32 = 4 << 20;
