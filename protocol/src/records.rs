@@ -19,7 +19,7 @@
 //!
 //! A record is a varint length, attributes (unused), timestamp and offset as varint deltas, key, value and headers.
 //! `batch` views and stamps a batch where it lies, `record` walks its records, `outline` does so without holding them,
-//! `compression` unpacks them within a limit,
+//! `skim` without looking at each, `compression` unpacks them within a limit,
 //! `builder` makes batches, `control` reads and writes what control batches hold, `aborted` leaves out what transactions took back, and
 //! `produced` judges what a client sent.
 //! Magic 0 and 1 are refused where they are sent, and read where they are stored: `old`.
@@ -33,3 +33,4 @@ pub mod old;
 pub mod outline;
 pub mod produced;
 pub mod record;
+mod skim;

@@ -7,6 +7,7 @@ use std::io::Read;
 use super::batch::BatchView;
 use super::compression::{Codec, DecompressError, Decompressor, unpacking};
 use super::record::{Record, RecordError, Records};
+use super::skim::Skimmed;
 use crate::primitives::{DecodeError, Reader};
 
 /// A batch that unpacks to no more than this many times its size is held whole, for that is faster.
@@ -40,12 +41,22 @@ impl<'a> BatchView<'a> {
 }
 
 #[derive(Debug)]
-pub struct Outlines<'a>(pub(super) Way<'a>);
+pub struct Outlines<'a>(Way<'a>);
 
 #[derive(Debug)]
-pub(super) enum Way<'a> {
+enum Way<'a> {
     Held(Records<'a>),
     Passing(Passing<'a>),
+}
+
+impl Outlines<'_> {
+    /// Before the first one is taken.
+    pub(super) fn skim(&self) -> Option<Skimmed> {
+        match &self.0 {
+            Way::Held(records) => records.skim(),
+            Way::Passing(_) => None,
+        }
+    }
 }
 
 impl<'a> Iterator for Outlines<'a> {
@@ -59,7 +70,7 @@ impl<'a> Iterator for Outlines<'a> {
     }
 }
 
-pub(super) struct Passing<'a> {
+struct Passing<'a> {
     source: Box<dyn Read + 'a>,
     codec: Codec,
     window: Box<[u8]>,

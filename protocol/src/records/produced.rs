@@ -8,8 +8,8 @@ use std::fmt;
 use super::batch::{self, BatchError, BatchHeader, BatchView, NO_TIMESTAMP, next_len};
 use super::builder::{BatchBuilder, BatchFull};
 use super::compression::{Codec, DecompressError, Decompressor};
-use super::outline::{Outlines, Way};
 use super::record::{Record, RecordError};
+use super::skim::Skimmed;
 use crate::error_code::ErrorCode;
 
 /// First version of Produce that may carry zstd.
@@ -168,6 +168,11 @@ pub fn accept<'a>(
 }
 
 impl Rules {
+    fn is_timely(&self, timestamp: i64, now_ms: i64) -> bool {
+        let age_ms = now_ms.saturating_sub(timestamp);
+        age_ms <= self.timestamp_before_max_ms && age_ms.saturating_neg() <= self.timestamp_after_max_ms
+    }
+
     fn rewritten_bytes_max(&self) -> usize {
         let bytes_max = self.message_bytes_max.saturating_mul(REWRITTEN_FACTOR).max(REWRITTEN_BYTES_MIN);
         bytes_max.min(self.unpacked_bytes_max)
@@ -207,27 +212,17 @@ fn walk(
     now_ms: i64,
     decompressor: &mut Decompressor,
 ) -> Result<Seen, Refusal> {
-    let bytes_max = if rules.compacted { rules.rewritten_bytes_max() } else { rules.unpacked_bytes_max };
-    match batch.outlines(decompressor, bytes_max)? {
-        // Nearly all: a loop of their own keeps a record in registers.
-        Outlines(Way::Held(records)) => check_records(batch, records, rules, now_ms),
-        passing => check_records(batch, passing, rules, now_ms),
-    }
-}
-
-fn check_records<'a>(
-    batch: &BatchView<'_>,
-    records: impl Iterator<Item = Result<Record<'a>, RecordError>>,
-    rules: &Rules,
-    now_ms: i64,
-) -> Result<Seen, Refusal> {
     let mut seen = Seen { max_timestamp: NO_TIMESTAMP, offsets_are_dense: true };
     let mut refused = Vec::new();
     let is_compressed = batch.codec() != Some(Codec::None);
-    let mut index = -1;
-    for record in records {
+    let bytes_max = if rules.compacted { rules.rewritten_bytes_max() } else { rules.unpacked_bytes_max };
+    let outlines = batch.outlines(decompressor, bytes_max)?;
+    if let Some(max_timestamp) = outlines.skim().and_then(|all| latest_if_welcome(batch, all, rules, now_ms))
+    {
+        return Ok(Seen { max_timestamp, ..seen });
+    }
+    for (index, record) in (0..).zip(outlines) {
         let record = record?;
-        index += 1;
         if is_compressed && record.len() > rules.record_bytes_max {
             let (bytes, bytes_max) = (record.len(), rules.record_bytes_max);
             return Err(RecordError::TooLong { bytes, bytes_max }.into());
@@ -243,7 +238,18 @@ fn check_records<'a>(
     if refused.is_empty() { Ok(seen) } else { Err(Refusal::Records(refused)) }
 }
 
-#[inline(always)]
+/// The greatest timestamp of records of which none can be refused. Nearly all batches are such.
+fn latest_if_welcome(batch: &BatchView<'_>, all: Skimmed, rules: &Rules, now_ms: i64) -> Option<i64> {
+    let [earliest, latest] = [all.timestamp_delta_min, all.timestamp_delta_max]
+        .map(|delta| batch.base_timestamp().checked_add(delta.into()));
+    let (earliest, latest) = (earliest?, latest?);
+    let is_welcome = !batch.has_log_append_time()
+        && (all.all_have_keys || !rules.compacted)
+        && all.record_bytes_max <= rules.record_bytes_max
+        && (rules.log_append_time || (rules.is_timely(earliest, now_ms) && rules.is_timely(latest, now_ms)));
+    is_welcome.then_some(latest.max(NO_TIMESTAMP))
+}
+
 fn check_record(
     batch: &BatchView<'_>,
     record: &Record<'_>,
@@ -255,8 +261,7 @@ fn check_record(
     }
     let timestamp = batch.timestamp_of(record);
     if !rules.log_append_time && timestamp != NO_TIMESTAMP {
-        let age_ms = now_ms.saturating_sub(timestamp);
-        if age_ms > rules.timestamp_before_max_ms || age_ms.saturating_neg() > rules.timestamp_after_max_ms {
+        if !rules.is_timely(timestamp, now_ms) {
             return Err(RecordFault::Timestamp(timestamp));
         }
     } else if batch.has_log_append_time() {

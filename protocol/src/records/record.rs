@@ -5,6 +5,7 @@ use std::fmt;
 
 use super::batch::BatchView;
 use super::compression::{Codec, DecompressError, Decompressor};
+use super::skim::{Skimmed, skim};
 use crate::primitives::{DecodeError, Reader};
 
 /// Why bytes are not the records they should be. Kafka answers all of them with INVALID_RECORD or worse.
@@ -104,8 +105,6 @@ impl<'a> Record<'a> {
         Self { attributes, timestamp_delta, offset_delta, key, value: None, headers, len }
     }
 
-    /// Every produced record comes here. Inlined, with all that it calls, nothing is made of what its caller does not look at.
-    #[inline(always)]
     fn read(r: &mut Reader<'a>) -> Result<Self, RecordError> {
         let len = usize::try_from(r.varint()?).map_err(|_| RecordError::BadLength)?;
         let mut body = Reader::with_budget(r.take(len)?, 0);
@@ -123,7 +122,6 @@ impl<'a> Record<'a> {
 }
 
 /// Kafka: every negative length is null.
-#[inline(always)]
 fn nullable<'a>(r: &mut Reader<'a>) -> Result<Option<&'a [u8]>, RecordError> {
     match usize::try_from(r.varint()?) {
         Ok(len) => Ok(Some(r.take(len)?)),
@@ -143,7 +141,6 @@ impl<'a> Header<'a> {
         String::from_utf8_lossy(self.key)
     }
 
-    #[inline(always)]
     fn read(r: &mut Reader<'a>) -> Result<Self, RecordError> {
         let key_len = usize::try_from(r.varint()?).map_err(|_| RecordError::BadHeader)?;
         Ok(Self { key: r.take(key_len)?, value: nullable(r)? })
@@ -158,7 +155,6 @@ pub struct Headers<'a> {
 }
 
 impl<'a> Headers<'a> {
-    #[inline(always)]
     fn read(body: &mut Reader<'a>) -> Result<Self, RecordError> {
         let count = usize::try_from(body.varint()?).map_err(|_| RecordError::BadHeader)?;
         let bytes = body.rest();
@@ -215,10 +211,16 @@ enum State {
     Ended,
 }
 
+impl Records<'_> {
+    /// Before the first one is taken.
+    pub(super) fn skim(&self) -> Option<Skimmed> {
+        skim(self.reader.rest(), self.left)
+    }
+}
+
 impl<'a> Iterator for Records<'a> {
     type Item = Result<Record<'a>, RecordError>;
 
-    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.state == State::Ended {
             return None;
@@ -263,7 +265,6 @@ impl<'a> BatchView<'a> {
         self.base_offset().wrapping_add(record.offset_delta.into())
     }
 
-    #[inline]
     pub fn timestamp_of(&self, record: &Record<'_>) -> i64 {
         if self.has_log_append_time() {
             self.max_timestamp()
