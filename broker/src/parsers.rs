@@ -1,4 +1,4 @@
-//! Any bytes for the parsers of logins, keys and rules: `broker/fuzz` searches with these, and `tests/parsers.rs` changes its seeds
+//! Any bytes for the parsers of logins, keys, rules and TLS records: `broker/fuzz` searches with these, and `tests/parsers.rs` changes its seeds
 //! at random. Each panics if a promise is broken, and says whether the bytes made sense.
 
 use cluster::access::{CertificateNames, KerberosNames, Network};
@@ -11,6 +11,7 @@ use crate::security::exchange::{Exchange, Known, Step};
 use crate::security::jwt::{self, Jwks};
 use crate::security::scram::{self, Hash};
 use crate::transport::settings::Secret;
+use crate::transport::tls::content::{Content, Contents};
 use crate::transport::{pem, subject};
 
 /// Messages of a login, one a line, for each mechanism of a broker that knows nobody, and for a client.
@@ -79,4 +80,25 @@ pub fn rules(bytes: &[u8]) -> bool {
                 .is_ok_and(|names| names.user(name).is_ok()),
     ];
     are_read.contains(&true)
+}
+
+/// Decrypted records of TLS, one a line with its type in front, for both sides of both versions.
+pub fn records(bytes: &[u8]) -> bool {
+    let are_taken =
+        [(true, true), (true, false), (false, true), (false, false)].map(|(is_tls13, is_client)| {
+            let mut contents = Contents::new(is_tls13, is_client);
+            let mut records = bytes.split(|byte| *byte == b'\n').filter_map(<[u8]>::split_first);
+            records.all(|(&kind, bytes)| {
+                let Ok(content) = contents.of(kind.into(), bytes) else { return false };
+                let is_data = kind == u8::from(rustls::ContentType::ApplicationData) && !bytes.is_empty();
+                assert_eq!(
+                    content == Content::Data,
+                    is_data,
+                    "a reader gets what is meant for it, and nothing else"
+                );
+                assert!(is_client || !matches!(content, Content::Tickets(_)), "a server takes tickets");
+                true
+            })
+        });
+    are_taken.contains(&true)
 }

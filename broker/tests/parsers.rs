@@ -1,4 +1,4 @@
-//! The fuzzer's seeds, changed at random: no parser of logins, keys or rules panics, and nobody gets in.
+//! The fuzzer's seeds, changed at random: no parser of logins, keys, rules or TLS records panics, and nobody gets in.
 #![allow(clippy::disallowed_methods, reason = "files in the source tree")]
 
 use std::fs;
@@ -55,4 +55,9 @@ fn damaged_keys_are_read_or_refused() {
 #[test]
 fn damaged_rules_are_read_or_refused() {
     check("rules", parsers::rules);
+}
+
+#[test]
+fn no_record_of_tls_is_taken_for_another_kind() {
+    check("records", parsers::records);
 }

@@ -40,6 +40,8 @@ pub(crate) fn server(settings: &SslSettings) -> Result<Arc<ServerConfig>, StoreE
         ClientAuth::Requested | ClientAuth::Required => Arc::new(VoidTickets),
     };
     config.send_tls13_tickets = 1;
+    // For `tls/records.rs`.
+    config.enable_secret_extraction = true;
     Ok(Arc::new(config))
 }
 
@@ -78,12 +80,13 @@ pub(crate) fn client(settings: &SslSettings) -> Result<Arc<ClientConfig>, StoreE
     let builder = ClientConfig::builder_with_provider(provider.clone());
     let builder = builder.with_protocol_versions(&versions(settings)?).map_err(wrong("ssl.cipher.suites"))?;
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(servers));
-    let config = match identity(settings)?.map(|it| own_first(it, &provider)) {
+    let mut config = match identity(settings)?.map(|it| own_first(it, &provider)) {
         None => builder.with_no_client_auth(),
         Some(identity) => builder
             .with_client_auth_cert(identity.chain, identity.key)
             .map_err(wrong("ssl.keystore.location"))?,
     };
+    config.enable_secret_extraction = true;
     Ok(Arc::new(config))
 }
 

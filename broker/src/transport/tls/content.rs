@@ -1,0 +1,190 @@
+//! What a decrypted record means once the handshake is over: RFC 8446, 4.6, 5.1 and 6; RFC 5246, 7.2.
+
+use rustls::{AlertDescription, ContentType};
+
+/// So many records in a row may bring nothing to read; each costs a decryption, or a new key.
+const IDLE_RECORDS_MAX: u8 = 64;
+/// Of a message of the handshake: its type, and three bytes of length.
+const HEAD_BYTES: usize = 4;
+const TICKET_BYTES_MAX: usize = 64 << 10;
+
+const NEW_SESSION_TICKET: u8 = 4;
+const KEY_UPDATE: u8 = 24;
+/// Tells of a new key, and asks for none.
+pub(super) const OWN_KEY_UPDATE: [u8; 5] = [KEY_UPDATE, 0, 0, 1, 0];
+
+const WARNING: u8 = 1;
+const FATAL: u8 = 2;
+
+/// Why a connection cannot go on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Fault {
+    #[error("a TLS record cannot be decrypted")]
+    Forged,
+    #[error("a TLS record is too large")]
+    Oversized,
+    #[error("a TLS record has no place here")]
+    Unexpected,
+    #[error("too many TLS records bring nothing")]
+    Idle,
+    #[error("TLS is not negotiated anew")]
+    Renegotiation,
+    #[error("the keys of TLS are used up")]
+    Exhausted,
+    #[error("received the TLS alert {0:?}")]
+    Alert(AlertDescription),
+}
+
+/// The alert that ends a connection.
+pub(super) fn last_alert(fault: Option<Fault>) -> [u8; 2] {
+    let (level, description) = match fault {
+        None | Some(Fault::Exhausted | Fault::Alert(_)) => (WARNING, AlertDescription::CloseNotify),
+        Some(Fault::Renegotiation) => (WARNING, AlertDescription::NoRenegotiation),
+        Some(Fault::Forged) => (FATAL, AlertDescription::BadRecordMac),
+        Some(Fault::Oversized) => (FATAL, AlertDescription::RecordOverflow),
+        Some(Fault::Unexpected | Fault::Idle) => (FATAL, AlertDescription::UnexpectedMessage),
+    };
+    [level, description.into()]
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Content {
+    /// The record's bytes are for the reader.
+    Data,
+    Nothing,
+    /// The other side says no more.
+    End,
+    /// Its next record has a new key.
+    KeyUpdate {
+        asks_for_ours: bool,
+    },
+    Tickets(Vec<Vec<u8>>),
+}
+
+/// What one side has to remember of the records that it got.
+pub(crate) struct Contents {
+    is_tls13: bool,
+    is_client: bool,
+    /// The beginning of a message that goes on in the next record.
+    begun: Vec<u8>,
+    idle_records: u8,
+}
+
+impl Contents {
+    pub(crate) fn new(is_tls13: bool, is_client: bool) -> Self {
+        Self { is_tls13, is_client, begun: Vec::new(), idle_records: 0 }
+    }
+
+    pub(crate) fn of(&mut self, kind: ContentType, bytes: &[u8]) -> Result<Content, Fault> {
+        let content = match kind {
+            ContentType::Handshake if !self.is_tls13 => return Err(Fault::Renegotiation),
+            ContentType::Handshake if !bytes.is_empty() => self.messages(bytes)?,
+            _ if !self.begun.is_empty() => return Err(Fault::Unexpected),
+            ContentType::ApplicationData if bytes.is_empty() => Content::Nothing,
+            ContentType::ApplicationData => Content::Data,
+            ContentType::Alert => self.alert(bytes)?,
+            _ => return Err(Fault::Unexpected),
+        };
+        self.idle_records = if content == Content::Data { 0 } else { self.idle_records.saturating_add(1) };
+        if self.idle_records > IDLE_RECORDS_MAX { Err(Fault::Idle) } else { Ok(content) }
+    }
+
+    fn alert(&self, bytes: &[u8]) -> Result<Content, Fault> {
+        let &[level @ (WARNING | FATAL), description] = bytes else { return Err(Fault::Unexpected) };
+        match description.into() {
+            AlertDescription::CloseNotify => Ok(Content::End),
+            // Java says so before each farewell.
+            AlertDescription::UserCanceled if level == WARNING => Ok(Content::Nothing),
+            _ if level == WARNING && !self.is_tls13 => Ok(Content::Nothing),
+            description => Err(Fault::Alert(description)),
+        }
+    }
+
+    fn messages(&mut self, bytes: &[u8]) -> Result<Content, Fault> {
+        self.begun.extend_from_slice(bytes);
+        let all = std::mem::take(&mut self.begun);
+        let (mut rest, mut tickets) = (&all[..], Vec::new());
+        while let Some((&[kind, high, middle, low], body)) = rest.split_first_chunk::<HEAD_BYTES>() {
+            let length = u32::from_be_bytes([0, high, middle, low]) as usize;
+            match (kind, length, body) {
+                // It has to end its record: what followed would have the old key. Tickets before it are not missed.
+                (KEY_UPDATE, 1, &[asks @ (0 | 1)]) => {
+                    return Ok(Content::KeyUpdate { asks_for_ours: asks == 1 });
+                }
+                (KEY_UPDATE, 1, []) => break,
+                (NEW_SESSION_TICKET, ..=TICKET_BYTES_MAX, _) if self.is_client => {
+                    let Some((ticket, behind)) = body.split_at_checked(length) else { break };
+                    tickets.push(ticket.to_vec());
+                    rest = behind;
+                }
+                _ => return Err(Fault::Unexpected),
+            }
+        }
+        self.begun = rest.to_vec();
+        Ok(if tickets.is_empty() { Content::Nothing } else { Content::Tickets(tickets) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ContentType::{Alert, ApplicationData, ChangeCipherSpec, Handshake, Heartbeat};
+
+    use super::*;
+
+    fn last(mut contents: Contents, records: &[(ContentType, &[u8])]) -> Result<Content, Fault> {
+        records.iter().try_fold(Content::Nothing, |_, (kind, bytes)| contents.of(*kind, bytes))
+    }
+
+    fn server(records: &[(ContentType, &[u8])]) -> Result<Content, Fault> {
+        last(Contents::new(true, false), records)
+    }
+
+    #[test]
+    fn a_key_update_may_be_cut_anywhere_but_ends_its_record_and_nothing_comes_between() {
+        let update = [KEY_UPDATE, 0, 0, 1, 1];
+        for (front, back) in (1..update.len()).map(|at| update.split_at(at)) {
+            let told = server(&[(Handshake, front), (Handshake, back)]);
+            assert_eq!(told, Ok(Content::KeyUpdate { asks_for_ours: true }));
+            assert_eq!(server(&[(Handshake, front), (ApplicationData, b"x")]), Err(Fault::Unexpected));
+        }
+        assert_eq!(server(&[(Handshake, &OWN_KEY_UPDATE)]), Ok(Content::KeyUpdate { asks_for_ours: false }));
+        for wrong in [&update.repeat(2)[..], &[KEY_UPDATE, 0, 0, 1, 2], &[KEY_UPDATE, 0, 0, 2], &[]] {
+            assert_eq!(server(&[(Handshake, wrong)]), Err(Fault::Unexpected), "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_client_takes_tickets_and_no_large_ones() {
+        let two = [NEW_SESSION_TICKET, 0, 0, 2, 7, 8, NEW_SESSION_TICKET, 0, 0, 1, 9];
+        let client = |records: &[(ContentType, &[u8])]| last(Contents::new(true, true), records);
+        let told = client(&[(Handshake, &two[..5]), (Handshake, &two[5..])]);
+        assert_eq!(told, Ok(Content::Tickets(vec![vec![7, 8], vec![9]])));
+        assert_eq!(client(&[(Handshake, &[NEW_SESSION_TICKET, 1, 0, 1])]), Err(Fault::Unexpected));
+        assert_eq!(server(&[(Handshake, &two)]), Err(Fault::Unexpected));
+    }
+
+    #[test]
+    fn alerts_end_a_connection_unless_its_version_has_warnings() {
+        let older = |kind, bytes: &[u8]| Contents::new(false, false).of(kind, bytes);
+        let unknown_name = AlertDescription::UnrecognisedName;
+        assert_eq!(server(&[(Alert, &[WARNING, 90]), (Alert, &[WARNING, 0])]), Ok(Content::End));
+        assert_eq!(server(&[(Alert, &[WARNING, unknown_name.into()])]), Err(Fault::Alert(unknown_name)));
+        assert_eq!(older(Alert, &[WARNING, unknown_name.into()]), Ok(Content::Nothing));
+        assert_eq!(older(Alert, &[FATAL, unknown_name.into()]), Err(Fault::Alert(unknown_name)));
+        assert_eq!(older(Handshake, &OWN_KEY_UPDATE), Err(Fault::Renegotiation));
+        for wrong in
+            [(Alert, &[WARNING, 0, 0][..]), (Alert, &[3, 0]), (ChangeCipherSpec, &[1]), (Heartbeat, &[1])]
+        {
+            assert_eq!(server(&[wrong]), Err(Fault::Unexpected), "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn records_that_bring_nothing_are_borne_only_between_those_that_do() {
+        for idle in [(ApplicationData, &[][..]), (Handshake, &OWN_KEY_UPDATE), (Alert, &[WARNING, 90])] {
+            let most = vec![idle; IDLE_RECORDS_MAX.into()];
+            assert!(server(&[&most[..], &[(ApplicationData, b"x")], &most].concat()).is_ok());
+            assert_eq!(server(&[&most[..], &[idle]].concat()), Err(Fault::Idle));
+        }
+    }
+}

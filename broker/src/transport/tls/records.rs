@@ -1,0 +1,229 @@
+//! Records after the handshake: cut, counted, and decrypted where they lie, which a connection of rustls cannot do.
+//!
+//! Nothing here is cryptography. Keys, nonces, padding and ciphers are rustls', by the interface that it has for a kernel's TLS;
+//! this file keeps what that interface leaves to its user: the number of each record, and when a key has to be a new one.
+
+use std::io::IoSlice;
+
+use bytes::Bytes;
+use rustls::client::ClientConnectionData;
+use rustls::crypto::cipher::{
+    AeadKey, InboundOpaqueMessage, Iv, MessageDecrypter, MessageEncrypter, OutboundChunks,
+    OutboundPlainMessage,
+};
+use rustls::kernel::KernelConnection;
+use rustls::server::ServerConnectionData;
+use rustls::{
+    ConnectionTrafficSecrets, ContentType, Error, ExtractedSecrets, ProtocolVersion, SupportedCipherSuite,
+};
+
+use super::content::{Content, Contents, Fault, OWN_KEY_UPDATE, last_alert};
+
+/// Type, version and length.
+const HEAD_BYTES: usize = 5;
+const PLAIN_BYTES_MAX: usize = 16 << 10;
+/// As TLS 1.2 has it; 1.3 allows less, which its cipher checks.
+pub(super) const RECORD_BYTES_MAX: usize = HEAD_BYTES + PLAIN_BYTES_MAX + 2048;
+/// What all records say since TLS 1.2.
+const VERSION: ProtocolVersion = ProtocolVersion::TLSv1_2;
+
+/// What the record that begins here says of its length, its head included.
+pub(super) fn record_bytes(heard: &[u8]) -> Option<usize> {
+    let [.., high, low] = *heard.first_chunk::<HEAD_BYTES>()?;
+    Some(HEAD_BYTES + usize::from(u16::from_be_bytes([high, low])))
+}
+
+/// Where new keys come from.
+pub(super) enum Schedule {
+    Server(KernelConnection<ServerConnectionData>),
+    Client(KernelConnection<ClientConnectionData>),
+}
+
+pub(super) struct Records {
+    schedule: Schedule,
+    suite: SupportedCipherSuite,
+    decrypter: Box<dyn MessageDecrypter>,
+    encrypter: Box<dyn MessageEncrypter>,
+    /// With the present keys. They are the records' nonces: `sealed` never goes back but with a new key.
+    opened: u64,
+    sealed: u64,
+    /// With so many records the own key is to be a new one; at once, if the other side has asked for that.
+    sealed_max: u64,
+    contents: Contents,
+    /// Nothing is read beyond a farewell or a fault.
+    end: Option<Result<(), Fault>>,
+}
+
+impl Records {
+    pub(super) fn new(schedule: Schedule, secrets: ExtractedSecrets) -> Result<Self, Error> {
+        let suite = match &schedule {
+            Schedule::Server(server) => server.negotiated_cipher_suite(),
+            Schedule::Client(client) => client.negotiated_cipher_suite(),
+        };
+        let ExtractedSecrets { rx: (opened, theirs), tx: (sealed, ours) } = secrets;
+        Ok(Self {
+            decrypter: decrypter(suite, theirs)?,
+            encrypter: encrypter(suite, ours)?,
+            opened,
+            sealed,
+            sealed_max: records_per_key(suite),
+            contents: Contents::new(suite.tls13().is_some(), matches!(schedule, Schedule::Client(_))),
+            end: None,
+            schedule,
+            suite,
+        })
+    }
+
+    /// Whether the other side has said farewell; or what was wrong, from then on.
+    pub(super) fn has_ended(&self) -> Result<bool, Fault> {
+        self.end.transpose().map(|end| end.is_some())
+    }
+
+    /// Decrypts the first record where it lies, if it is whole. Gives its length, and what it has for the reader.
+    pub(super) fn open<'a>(&mut self, heard: &'a mut [u8]) -> Option<(usize, &'a [u8])> {
+        let bytes = record_bytes(heard).filter(|_| self.end.is_none())?;
+        let plain = match bytes {
+            ..=RECORD_BYTES_MAX => self.decrypt(heard.get_mut(..bytes)?),
+            _ => Err(Fault::Oversized),
+        };
+        let plain = plain.inspect_err(|fault| self.end = Some(Err(*fault))).ok()?;
+        Some((bytes, plain))
+    }
+
+    fn decrypt<'a>(&mut self, record: &'a mut [u8]) -> Result<&'a [u8], Fault> {
+        let (head, body) = record.split_at_mut(HEAD_BYTES);
+        let (kind, version) = (head[0].into(), u16::from_be_bytes([head[1], head[2]]).into());
+        // The cipher of TLS 1.3 takes these for granted, and would not notice others.
+        if self.suite.tls13().is_some() && (kind, version) != (ContentType::ApplicationData, VERSION) {
+            return Err(Fault::Unexpected);
+        }
+        let plain = self.decrypter.decrypt(InboundOpaqueMessage::new(kind, version, body), self.opened);
+        let plain = plain.map_err(|error| match error {
+            Error::DecryptError => Fault::Forged,
+            Error::PeerSentOversizedRecord => Fault::Oversized,
+            _ => Fault::Unexpected,
+        })?;
+        self.opened += 1;
+        match self.contents.of(plain.typ, plain.payload)? {
+            Content::Data => return Ok(plain.payload),
+            Content::Nothing => {}
+            Content::End => self.end = Some(Ok(())),
+            Content::KeyUpdate { asks_for_ours } => {
+                self.renew_theirs().map_err(|_| Fault::Unexpected)?;
+                self.sealed_max = if asks_for_ours { 0 } else { self.sealed_max };
+            }
+            Content::Tickets(tickets) => self.keep(&tickets).map_err(|_| Fault::Unexpected)?,
+        }
+        Ok(&[])
+    }
+
+    fn renew_theirs(&mut self) -> Result<(), Error> {
+        let (opened, secrets) = match &mut self.schedule {
+            Schedule::Server(server) => server.update_rx_secret(),
+            Schedule::Client(client) => client.update_rx_secret(),
+        }?;
+        (self.decrypter, self.opened) = (decrypter(self.suite, secrets)?, opened);
+        Ok(())
+    }
+
+    fn keep(&mut self, tickets: &[Vec<u8>]) -> Result<(), Error> {
+        let Schedule::Client(client) = &mut self.schedule else { return Ok(()) };
+        tickets.iter().try_for_each(|ticket| client.handle_new_session_ticket(ticket))
+    }
+
+    /// Takes what one record holds off the front of `plain`, and adds what has to be sent for it.
+    pub(super) fn seal(
+        &mut self,
+        plain: &mut &mut [IoSlice<'_>],
+        sealed: &mut Vec<Bytes>,
+    ) -> Result<(), Fault> {
+        if self.sealed >= self.sealed_max {
+            sealed.push(self.renew_ours().map_err(|_| Fault::Exhausted)?);
+        }
+        let (mut parts, mut bytes) = (Vec::new(), 0);
+        for part in plain.iter() {
+            let taken = part.len().min(PLAIN_BYTES_MAX - bytes);
+            parts.push(&part[..taken]);
+            bytes += taken;
+            if bytes == PLAIN_BYTES_MAX {
+                break;
+            }
+        }
+        sealed.push(self.encrypt(ContentType::ApplicationData, &parts).map_err(|_| Fault::Exhausted)?);
+        IoSlice::advance_slices(plain, bytes);
+        Ok(())
+    }
+
+    /// Gives the last record of the old key, which tells of the new one. TLS 1.2 has no way to, and fails.
+    fn renew_ours(&mut self) -> Result<Bytes, Error> {
+        let (sealed, secrets) = match &mut self.schedule {
+            Schedule::Server(server) => server.update_tx_secret(),
+            Schedule::Client(client) => client.update_tx_secret(),
+        }?;
+        let update = self.encrypt(ContentType::Handshake, &[&OWN_KEY_UPDATE])?;
+        (self.encrypter, self.sealed) = (encrypter(self.suite, secrets)?, sealed);
+        self.sealed_max = records_per_key(self.suite);
+        Ok(update)
+    }
+
+    /// The last record: it says what was wrong, if anything was.
+    pub(super) fn farewell(mut self) -> Option<Bytes> {
+        let alert = last_alert(self.has_ended().err());
+        self.encrypt(ContentType::Alert, &[&alert]).ok()
+    }
+
+    fn encrypt(&mut self, typ: ContentType, parts: &[&[u8]]) -> Result<Bytes, Error> {
+        let number = self.sealed;
+        self.sealed += 1;
+        let plain = OutboundPlainMessage { typ, version: VERSION, payload: OutboundChunks::new(parts) };
+        Ok(self.encrypter.encrypt(plain, number)?.encode().into())
+    }
+}
+
+/// What a key is safe for, less the record that ends it.
+fn records_per_key(suite: SupportedCipherSuite) -> u64 {
+    let common = match suite {
+        SupportedCipherSuite::Tls12(suite) => &suite.common,
+        SupportedCipherSuite::Tls13(suite) => &suite.common,
+    };
+    common.confidentiality_limit - 1
+}
+
+fn decrypter(
+    suite: SupportedCipherSuite,
+    secrets: ConnectionTrafficSecrets,
+) -> Result<Box<dyn MessageDecrypter>, Error> {
+    let (key, iv) = key_and_iv(secrets)?;
+    Ok(match suite {
+        SupportedCipherSuite::Tls13(suite) => suite.aead_alg.decrypter(key, iv),
+        SupportedCipherSuite::Tls12(suite) => {
+            suite.aead_alg.decrypter(key, &iv.as_ref()[..suite.aead_alg.key_block_shape().fixed_iv_len])
+        }
+    })
+}
+
+fn encrypter(
+    suite: SupportedCipherSuite,
+    secrets: ConnectionTrafficSecrets,
+) -> Result<Box<dyn MessageEncrypter>, Error> {
+    let (key, iv) = key_and_iv(secrets)?;
+    Ok(match suite {
+        SupportedCipherSuite::Tls13(suite) => suite.aead_alg.encrypter(key, iv),
+        SupportedCipherSuite::Tls12(suite) => {
+            let (fixed, explicit) = iv.as_ref().split_at(suite.aead_alg.key_block_shape().fixed_iv_len);
+            suite.aead_alg.encrypter(key, fixed, explicit)
+        }
+    })
+}
+
+fn key_and_iv(secrets: ConnectionTrafficSecrets) -> Result<(AeadKey, Iv), Error> {
+    match secrets {
+        ConnectionTrafficSecrets::Aes128Gcm { key, iv }
+        | ConnectionTrafficSecrets::Aes256Gcm { key, iv }
+        | ConnectionTrafficSecrets::Chacha20Poly1305 { key, iv } => Ok((key, iv)),
+        _ => Err(Error::General("the cipher is not known".to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests;
