@@ -8,6 +8,8 @@
 # BENCH_BIN, MILLSTREAM_BIN: the release builds of this tree if not said. RATE: records a second of the paced workload, which a
 # machine with two CPUs for broker and load carries; 10000 if not said. SECONDS_EACH: measured in each run; 8 if not said.
 # RUN_IN: seconds of load that Apache Kafka has had before it is measured, so that its JVM has compiled; 90 if not said.
+# PACED_CPUS: those that broker and load of the paced workload keep to, as in 0-3,6; all if not said. For a virtual machine whose
+# host stops it when all its CPUs and its disk are busy: the generator is late then, and no run counts.
 set -uo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 bench=${BENCH_BIN:-$root/target/release/millstream-bench}
@@ -18,14 +20,14 @@ mkdir -p "$results" "$scratch" || exit 1
 default=kafka,fsync=os,label=kafka-default warm=run-in=${run_in}s
 # Millstream needs no time to get fast. It stays for all runs as the others do: what it keeps of one is counted in the next.
 all=(--target millstream,run-in=1s --target "kafka,$warm" --target "$default,$warm")
-troubles=0
+troubles=0 cpus=
 
 # part NAME COMMAND ...    what fails is told, and the rest goes on: a run that may not be used is part of the truth
 part() {
   local name=$1 began=$SECONDS
   shift
   echo "== $name"
-  "$bench" "$@" || { echo "== $name ended with exit code $?"; troubles=$((troubles + 1)); }
+  ${cpus:+taskset --cpu-list "$cpus"} "$bench" "$@" ${cpus:+--cpus "$cpus"} || { echo "== $name ended with exit code $?"; troubles=$((troubles + 1)); }
   echo "== $name took $((SECONDS - began)) s"
 }
 
@@ -34,7 +36,7 @@ part() {
 part "raw disk" raw disk "$scratch" --sizes 4096,65536 --depths 1,4 --seconds 1 --output "$results/raw-disk.json"
 part "raw echo" raw echo --sizes 100,1024 --connections 1,16 --seconds 1 --output "$results/raw-echo.json"
 timed=(--duration "${seconds}s" --warm-up 2s --rounds 5 --scratch "$scratch")
-part "paced" compare "${all[@]}" --workload paced-1k --rate "$rate" "${timed[@]}" --output "$results/paced"
+cpus=${PACED_CPUS:-} part "paced" compare "${all[@]}" --workload paced-1k --rate "$rate" "${timed[@]}" --output "$results/paced"
 part "small" compare "${all[@]}" --target "kafka-tuned,fsync=os,$warm" --workload small-100b "${timed[@]}" --output "$results/small"
 part "durable" compare "${all[@]}" --workload durable-single "${timed[@]}" --output "$results/durable"
 # Writing the 20 GiB is its run-in.
