@@ -1,6 +1,6 @@
 //! One quick look at records that are as producers make them. It has no errors: what is wrong, or only rare, `record.rs` tells.
 //!
-//! To read records one by one costs as much as to copy them when they are small; this takes a third of it.
+//! To read records one by one costs as much as to copy them when they are small.
 
 /// What all records of a batch have in common. They are whole, and their offsets follow each other from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
