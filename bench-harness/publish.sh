@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The comparison that is published: Millstream and Apache Kafka, both flushing before they acknowledge, and Apache Kafka at its
 # default, which does not; and where it matters one set up by somebody who knows it well. Needs a machine that does nothing else
-# for an hour, and about 30 GiB on the disk to measure.
+# for over an hour, and about 30 GiB on the disk to measure.
 #
 #   bench-harness/publish.sh [RESULTS [SCRATCH]]     bench-harness/results and a folder beside it if not said
 #
