@@ -15,7 +15,7 @@ use crate::failure::Failure;
 use crate::heading::Heading;
 use crate::latency::{self, Histogram};
 use crate::machine::{CpuTimes, Root};
-use crate::run::seconds;
+use crate::number::seconds;
 use crate::session::write_json;
 use crate::stop;
 

@@ -1,11 +1,7 @@
 //! Which keys records have.
 
 use crate::random::Random;
-use crate::workload::Keys;
-
-pub(crate) const KEY_BYTES: usize = 12;
-/// As many as have a number of [`KEY_BYTES`] digits.
-pub(crate) const KEYS_MAX: u64 = 1_000_000_000_000;
+use crate::workload::{KEY_BYTES, Keys};
 
 /// A key for each record, or none for any.
 #[derive(Clone, Debug)]

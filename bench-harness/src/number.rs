@@ -1,4 +1,4 @@
-//! Numbers as people read them.
+//! Numbers as people read and write them.
 
 /// Three or four digits that matter, thousands apart.
 pub(crate) fn plain(value: f64) -> String {
@@ -94,6 +94,26 @@ fn short(value: f64) -> String {
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
+/// `10s`, `500ms`, `2m`, `1h`, or seconds without a unit.
+pub(crate) fn seconds(text: &str) -> Result<f64, String> {
+    let digits = text.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
+    let unit = match &text[digits.len()..] {
+        "ms" => 1e-3,
+        "" | "s" => 1.0,
+        "m" => 60.0,
+        "h" => 3_600.0,
+        unit => return Err(format!("unknown unit {unit:?}: expected ms, s, m or h")),
+    };
+    let number: f64 = digits.parse().map_err(|_| format!("{text:?} is no time, as 10s is"))?;
+    match (0.0..=SECONDS_MAX).contains(&(number * unit)) {
+        true => Ok(number * unit),
+        false => Err("a time from 0 to 30 days is asked".into()),
+    }
+}
+
+/// 30 days.
+const SECONDS_MAX: f64 = 2_592_000.0;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -142,5 +162,15 @@ mod tests {
         assert_eq!(date(1_709_251_199_999), "2024-02-29 23:59:59 UTC");
         assert_eq!(date(1_798_761_600_000), "2027-01-01 00:00:00 UTC");
         assert_eq!(date(-1000), "1969-12-31 23:59:59 UTC");
+    }
+
+    #[test]
+    fn times_are_read_as_people_write_them() {
+        for (text, s) in [("10s", 10.0), ("500ms", 0.5), ("2m", 120.0), ("1h", 3_600.0), ("1.5", 1.5)] {
+            assert_eq!(seconds(text), Ok(s));
+        }
+        for text in ["", "s", "10 parsecs", "-1s", "NaN", "infs"] {
+            assert!(seconds(text).is_err(), "{text}");
+        }
     }
 }

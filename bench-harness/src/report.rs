@@ -8,12 +8,15 @@ mod csv;
 mod groups;
 mod histogram;
 mod html;
+mod loads;
 mod markdown;
 mod plot;
+mod plots;
 mod probe;
 mod recovery;
 mod run;
 mod section;
+mod sentences;
 mod summary;
 mod table;
 
@@ -126,15 +129,19 @@ impl Report {
             }
         }
         let mut machines = section::group(runs);
-        groups::place(loads, &mut machines);
+        section::place(loads, &mut machines);
         for probe in probes {
-            match machines.iter_mut().find(|machine| probe.is_of(machine)) {
+            match machines.iter_mut().find(|machine| machine.facts.as_ref().is_some_and(|it| probe.is_of(it)))
+            {
                 Some(machine) => machine.probes.push(probe),
                 None => left_out.push(format!("{}: a probe of a machine that has no runs here", probe.file)),
             }
         }
         for recovery in recoveries {
-            match machines.iter_mut().find(|machine| recovery.is_of(machine)) {
+            match machines
+                .iter_mut()
+                .find(|machine| machine.facts.as_ref().is_some_and(|it| recovery.is_of(it)))
+            {
                 Some(machine) => machine.recoveries.push(recovery),
                 None => left_out.push(format!("{}: of a machine that has no runs here", recovery.file)),
             }

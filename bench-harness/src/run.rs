@@ -8,6 +8,7 @@ use crate::failure::Failure;
 use crate::live::Live;
 use crate::load::{self, Client, LoadError, Options};
 use crate::machine;
+use crate::number::seconds;
 use crate::result::{Outcome, Percentiles, RunResult, TargetFacts};
 use crate::session::write_json;
 use crate::stop::Stop;
@@ -187,39 +188,4 @@ fn row(name: &str, it: &Percentiles) -> String {
         ms(it.p99_99_us),
         ms(it.max_us)
     )
-}
-
-/// `10s`, `500ms`, `2m`, `1h`, or seconds without a unit.
-pub(crate) fn seconds(text: &str) -> Result<f64, String> {
-    let digits = text.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
-    let unit = match &text[digits.len()..] {
-        "ms" => 1e-3,
-        "" | "s" => 1.0,
-        "m" => 60.0,
-        "h" => 3_600.0,
-        unit => return Err(format!("unknown unit {unit:?}: expected ms, s, m or h")),
-    };
-    let number: f64 = digits.parse().map_err(|_| format!("{text:?} is no time, as 10s is"))?;
-    match (0.0..=SECONDS_MAX).contains(&(number * unit)) {
-        true => Ok(number * unit),
-        false => Err("a time from 0 to 30 days is asked".into()),
-    }
-}
-
-/// 30 days.
-const SECONDS_MAX: f64 = 2_592_000.0;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn times_are_read_as_people_write_them() {
-        for (text, s) in [("10s", 10.0), ("500ms", 0.5), ("2m", 120.0), ("1h", 3_600.0), ("1.5", 1.5)] {
-            assert_eq!(seconds(text), Ok(s));
-        }
-        for text in ["", "s", "10 parsecs", "-1s", "NaN", "infs"] {
-            assert!(seconds(text).is_err(), "{text}");
-        }
-    }
 }

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::clock;
 use crate::failure::Failure;
-use crate::run::seconds;
+use crate::number::seconds;
 use crate::target::{Limits, Place, Running, Target};
 
 /// What commands that start brokers have in common.

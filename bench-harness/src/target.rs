@@ -8,7 +8,7 @@ pub(crate) use limits::Limits;
 pub(crate) use process::Running;
 
 use crate::failure::Failure;
-use crate::run::seconds;
+use crate::number::seconds;
 
 mod file;
 pub(crate) mod folder;

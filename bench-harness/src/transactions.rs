@@ -19,8 +19,8 @@ use crate::heading::Heading;
 use crate::latency::{self, Histogram};
 use crate::machine::{Busy, CpuTimes, Root};
 use crate::number;
+use crate::number::seconds;
 use crate::result::{Percentiles, TargetFacts};
-use crate::run::seconds;
 use crate::session::write_json;
 use crate::stop;
 

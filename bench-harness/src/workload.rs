@@ -53,6 +53,10 @@ pub(crate) struct Records {
     pub(crate) randomness: f64,
 }
 
+pub(crate) const KEY_BYTES: usize = 12;
+/// As many as have a number of [`KEY_BYTES`] digits.
+pub(crate) const KEYS_MAX: u64 = 1_000_000_000_000;
+
 /// Which keys records have, and so which partition they go to.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]

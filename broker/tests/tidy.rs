@@ -68,8 +68,11 @@ const PURE: &[(&str, &[&str])] = &[
     ("storage/src/", &["std::fs", "std::net", "std::thread", "Instant", "SystemTime"]),
 ];
 
-/// Modules of broker/cluster whose files use each other in no circle.
-const WITHOUT_CIRCLES: &[&str] = &["groups", "transactions", "controller", "access", "quota"];
+/// A crate's sources, and those of its modules whose files use each other in no circle; "" is all of them.
+const WITHOUT_CIRCLES: &[(&str, &[&str])] = &[
+    ("broker/cluster/src/", &["groups", "transactions", "controller", "access", "quota"]),
+    ("bench-harness/src/", &[""]),
+];
 
 const BANNED_NAMES: &[&str] = &[
     "util", "utils", "helper", "helpers", "common", "misc", "manager", "managers", "base", "types", "shared",
@@ -190,27 +193,30 @@ fn layers(tree: &Tree) -> Vec<String> {
     found
 }
 
-/// A file may use the modules that it is a part of.
 fn circles(tree: &Tree) -> Vec<String> {
-    const ROOT: &str = "broker/cluster/src/";
+    WITHOUT_CIRCLES.iter().flat_map(|(root, modules)| circles_in(tree, root, modules)).collect()
+}
+
+/// A file may use the modules that it is a part of.
+fn circles_in(tree: &Tree, root: &str, modules: &[&str]) -> Vec<String> {
     let mut uses: BTreeSet<(String, String)> = BTreeSet::new();
-    for (path, code) in tree.sources().filter(|(path, _)| path.starts_with(ROOT)) {
-        let file = path[ROOT.len()..].trim_end_matches(".rs");
+    for (path, code) in tree.sources().filter(|(path, _)| path.starts_with(root)) {
+        let file = path[root.len()..].trim_end_matches(".rs");
         let own: Vec<&str> = file.split('/').collect();
         if let Some((parent, name)) = file.rsplit_once('/')
-            && occurrences(&tree.code[&format!("{ROOT}{parent}.rs")], &format!("{name}::")).next().is_some()
+            && occurrences(&tree.code[&format!("{root}{parent}.rs")], &format!("{name}::")).next().is_some()
         {
             uses.insert((parent.to_owned(), file.to_owned()));
         }
         for (_, used) in imports(code, &own) {
             let mut files = (1..=used.len()).rev().map(|length| used[..length].join("/"));
-            let used = files.find(|it| tree.code.contains_key(&format!("{ROOT}{it}.rs")));
+            let used = files.find(|it| tree.code.contains_key(&format!("{root}{it}.rs")));
             uses.extend(used.filter(|it| !Path::new(file).starts_with(it)).map(|it| (file.to_owned(), it)));
         }
     }
-    uses.retain(|(user, _)| WITHOUT_CIRCLES.iter().any(|module| Path::new(user).starts_with(module)));
+    uses.retain(|(user, _)| modules.iter().any(|module| Path::new(user).starts_with(module)));
     let closing = uses.iter().filter(|(user, used)| reaches(&uses, used, user));
-    closing.map(|(user, used)| format!("{ROOT}{user}.rs uses `{used}`, which comes back to it")).collect()
+    closing.map(|(user, used)| format!("{root}{user}.rs uses `{used}`, which comes back to it")).collect()
 }
 
 fn rank(module: &str) -> Option<usize> {

@@ -12,9 +12,8 @@ use crate::client::admin::TopicSet;
 use crate::client::batch::Identity;
 use crate::client::group::{Protocol, SESSION_TIMEOUT_MS, Terms};
 use crate::clock;
-use crate::keyspace::KEY_BYTES;
 use crate::random::Random;
-use crate::workload::{Keys, Workload};
+use crate::workload::{KEY_BYTES, Keys, Workload};
 
 /// How long a broker may be out of reach before a run is given up.
 const PATIENCE: Duration = Duration::from_secs(15);

@@ -2,19 +2,22 @@
 
 use std::fmt::Write as _;
 
+use super::loads::{self, Load};
 use super::run::Standing;
-use super::{Report, answer, groups, html, recovery, section, summary};
+use super::section::{Machine, Section};
+use super::sentences::{machine_title, spoilers, warnings, what_was_asked};
+use super::{Report, answer, recovery, summary};
 
 pub(super) fn page(report: &Report) -> String {
     let mut out = String::from("# millstream-bench\n\n");
-    for warning in html::warnings(report) {
+    for warning in warnings(report) {
         let _ = writeln!(out, "> **{warning}**\n");
     }
     for line in &report.left_out {
         let _ = writeln!(out, "- left out: {line}");
     }
     for machine in &report.machines {
-        let _ = writeln!(out, "## {}\n", html::machine_title(machine));
+        let _ = writeln!(out, "## {}\n", machine_title(machine));
         if let Some(answer) = answer::table(machine) {
             out.push_str(&answer.markdown());
         }
@@ -22,16 +25,16 @@ pub(super) fn page(report: &Report) -> String {
             for (name, value) in facts.lines() {
                 let _ = writeln!(out, "- {name}: {value}");
             }
-            for finding in html::spoilers(facts) {
+            for finding in spoilers(facts) {
                 let _ = writeln!(out, "- **{finding}**");
             }
             out.push('\n');
         }
         for section in &machine.sections {
-            out.push_str(&one(section, machine));
+            out.push_str(&one_section(section, machine));
         }
-        for load in groups::loads(machine) {
-            out.push_str(&load.markdown());
+        for load in loads::of(machine) {
+            out.push_str(&one_load(&load));
         }
         if let Some(table) = recovery::table(&machine.recoveries) {
             let _ = write!(out, "### Start-up and recovery\n\n{}", table.markdown());
@@ -43,10 +46,10 @@ pub(super) fn page(report: &Report) -> String {
     out
 }
 
-fn one(section: &section::Section, machine: &section::Machine) -> String {
+fn one_section(section: &Section, machine: &Machine) -> String {
     let mut out = String::new();
     let Some(first) = section.runs.first() else { return out };
-    let _ = writeln!(out, "### {}\n\n{}\n", first.result.workload.name, html::what_was_asked(first));
+    let _ = writeln!(out, "### {}\n\n{}\n", first.result.workload.name, what_was_asked(first));
     for run in section.bad() {
         warn(&run.standing, &run.target(), &run.file, &mut out);
     }
@@ -63,8 +66,19 @@ fn one(section: &section::Section, machine: &section::Machine) -> String {
     out
 }
 
+fn one_load(load: &Load<'_>) -> String {
+    let mut out = format!("### {}\n\n{}\n\n", load.title(), load.asked());
+    for run in &load.runs {
+        warn(&run.standing, &run.target(), &run.file, &mut out);
+    }
+    if load.runs.iter().any(|run| !run.is_good()) {
+        out.push('\n');
+    }
+    out + &load.comparison().markdown() + &load.all_runs().markdown()
+}
+
 /// Of a run that may not be used.
-pub(super) fn warn(standing: &Standing, target: &str, file: &str, out: &mut String) {
+fn warn(standing: &Standing, target: &str, file: &str, out: &mut String) {
     if let Standing::Bad { mark, why } = standing {
         let _ = writeln!(out, "- **{mark}**: {target} ({file}): {why}");
     }

@@ -3,7 +3,6 @@
 
 use serde::Deserialize;
 
-use super::section::Machine;
 use super::table::{Column, Row, Table};
 use crate::machine::Facts;
 use crate::number;
@@ -79,11 +78,11 @@ impl Probe {
     }
 
     /// A disk's figures hold for one disk, an echo's for the machine.
-    pub(super) fn is_of(&self, machine: &Machine) -> bool {
-        machine.facts.as_ref().is_some_and(|facts| match self.kind {
+    pub(super) fn is_of(&self, facts: &Facts) -> bool {
+        match self.kind {
             Kind::Disk => facts.identity() == self.facts.identity(),
             Kind::Echo => facts.identity_without_disk() == self.facts.identity_without_disk(),
-        })
+        }
     }
 
     /// What brokers are held against whose records have so many bytes.

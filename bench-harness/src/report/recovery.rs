@@ -2,7 +2,6 @@
 
 use serde::Deserialize;
 
-use super::section::Machine;
 use super::table::{Column, Row, Table};
 use crate::figure::Figure;
 use crate::machine::Facts;
@@ -58,8 +57,8 @@ impl Recovery {
         Ok(found)
     }
 
-    pub(super) fn is_of(&self, machine: &Machine) -> bool {
-        machine.facts.as_ref().is_some_and(|facts| facts.identity() == self.machine.identity())
+    pub(super) fn is_of(&self, facts: &Facts) -> bool {
+        facts.identity() == self.machine.identity()
     }
 
     fn row(&self) -> Row {

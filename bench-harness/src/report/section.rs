@@ -51,6 +51,28 @@ pub(super) fn group(runs: Vec<Run>) -> Vec<Machine> {
     machines.into_iter().map(|(_, machine)| machine).collect()
 }
 
+/// Puts loads beside the runs of their machine. One for which the broker ran already knows nothing of its disk.
+pub(super) fn place(mut loads: Vec<Groups>, machines: &mut Vec<Machine>) {
+    loads.sort_by_key(|load| load.facts.disk.is_none());
+    for load in loads {
+        let is_same = |machine: &Machine, identity: fn(&Facts) -> String| {
+            machine.facts.as_ref().is_some_and(|facts| identity(facts) == identity(&load.facts))
+        };
+        let exactly = machines.iter().position(|machine| is_same(machine, Facts::identity));
+        let but_for_the_disk =
+            || machines.iter().position(|machine| is_same(machine, Facts::identity_without_disk));
+        let at = exactly.or_else(|| but_for_the_disk().filter(|_| load.facts.disk.is_none()));
+        let at = at.unwrap_or_else(|| {
+            machines.push(Machine { facts: Some(load.facts.clone()), ..Machine::default() });
+            machines.len() - 1
+        });
+        machines[at].groups.push(load);
+    }
+    for machine in machines {
+        machine.groups.sort_by(|one, other| one.file.cmp(&other.file));
+    }
+}
+
 impl Machine {
     fn add(&mut self, run: Run) {
         let target = run.target();

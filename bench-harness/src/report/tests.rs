@@ -144,7 +144,7 @@ fn cells<'a>(table: &'a [(String, Vec<String>)], name: &str) -> &'a [String] {
 
 fn plot_of(report: &Report, id: &str) -> plot::Plot {
     let section = only_section(report);
-    let plots = html::plots(section, &report.machines[0].targets, "x");
+    let plots = plots::of(section, &report.machines[0].targets, "x");
     plots.into_iter().find(|plot| plot.id == format!("x-{id}")).unwrap_or_else(|| panic!("no plot {id}"))
 }
 

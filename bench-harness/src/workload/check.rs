@@ -1,7 +1,6 @@
 //! What a workload must keep to so that it can be run and means something.
 
-use super::{Arrivals, Burst, Keys, Workload};
-use crate::keyspace::KEYS_MAX;
+use super::{Arrivals, Burst, KEYS_MAX, Keys, Workload};
 use crate::payload::HEAD_BYTES;
 
 /// A value that will not do.

@@ -15,7 +15,6 @@ use super::producer_config;
 use crate::accounts::{Numbers, Stream};
 use crate::client::batch::Identity;
 use crate::clock::{self, NS_PER_MS};
-use crate::keyspace::KEY_BYTES;
 use crate::load::plan::Plan;
 use crate::load::sender::SenderReport;
 use crate::load::sender::producer::Producer;
@@ -24,7 +23,7 @@ use crate::load::source::Source;
 use crate::load::tally::{Side, Tally, Tick};
 use crate::payload::Stamp;
 use crate::schedule::Schedule;
-use crate::workload::Arrivals;
+use crate::workload::{Arrivals, KEY_BYTES};
 
 /// However quiet it is, so often the thread looks up.
 const LOOK_UP_NS: i64 = NS_PER_MS;

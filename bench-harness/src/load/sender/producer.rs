@@ -9,8 +9,8 @@ use crate::accounts::Numbers;
 use crate::client::admin::TopicSet;
 use crate::client::batch::{Batch, Identity};
 use crate::client::produce::Parcel;
-use crate::keyspace::KEY_BYTES;
 use crate::load::wire::Wire;
+use crate::workload::KEY_BYTES;
 
 #[derive(Debug)]
 pub(crate) struct Producer {

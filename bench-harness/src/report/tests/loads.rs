@@ -65,7 +65,7 @@ fn report(all: &[Findings]) -> Report {
 
 fn comparison(report: &Report, at: usize) -> Vec<(String, Vec<String>)> {
     assert_eq!(report.machines.len(), 1);
-    let table = groups::loads(&report.machines[0])[at].comparison();
+    let table = crate::report::loads::of(&report.machines[0])[at].comparison();
     let name = |cells: &[String]| format!("{} {}", cells[0], cells[1]);
     table.rows.into_iter().map(|row| (name(&row.cells), row.cells[2..].to_vec())).collect()
 }
@@ -174,7 +174,7 @@ fn changes_of_groups_are_medians_of_rounds_and_other_changes_have_a_table_of_the
     assert_eq!(cells(&table, "formed again without those who went ms")[0], "20.0 [10.0 … 30.0]");
     assert_eq!(cells(&table, "formed again with them back ms")[1], "500 [400 … 600]");
     assert_eq!(cells(&table, "asked again: REBALANCE_IN_PROGRESS answers")[..2], ["5.00", "5.00"]);
-    assert_eq!(groups::loads(&report.machines[0]).len(), 2);
+    assert_eq!(crate::report::loads::of(&report.machines[0]).len(), 2);
     let page = html::page(&report);
     assert!(page.contains("; 9 of them hang up at once, sessions of 45 s."), "{page}");
 }

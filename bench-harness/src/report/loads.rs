@@ -1,0 +1,77 @@
+//! What the same load of groups was to several brokers, side by side.
+
+use std::collections::BTreeSet;
+
+use super::groups::Groups;
+use super::section::Machine;
+use super::summary;
+use super::table::{Column, Row, Table};
+use crate::figure::Figure;
+use crate::groups::findings::{Findings, QUANTITIES};
+
+/// The same load, on one broker or on several.
+pub(super) struct Load<'m> {
+    pub(super) runs: Vec<&'m Groups>,
+    /// In the order of the machine's, so that the same one is the first everywhere.
+    targets: Vec<String>,
+}
+
+pub(super) fn of(machine: &Machine) -> Vec<Load<'_>> {
+    let mut loads: Vec<Load<'_>> = Vec::new();
+    for run in &machine.groups {
+        match loads.iter_mut().find(|load| load.runs[0].found.is_like(&run.found)) {
+            Some(load) => load.runs.push(run),
+            None => loads.push(Load { runs: vec![run], targets: Vec::new() }),
+        }
+    }
+    for load in &mut loads {
+        let own = load.runs.iter().map(|run| run.target());
+        for target in machine.targets.iter().cloned().chain(own) {
+            if !load.targets.contains(&target) && load.runs.iter().any(|run| run.target() == target) {
+                load.targets.push(target);
+            }
+        }
+    }
+    loads
+}
+
+impl Load<'_> {
+    pub(super) fn title(&self) -> String {
+        format!("Groups without records: {}", self.runs[0].found.load.name())
+    }
+
+    pub(super) fn asked(&self) -> String {
+        let found = &self.runs[0].found;
+        format!("{}.", found.asked())
+    }
+
+    /// Figures down, targets across; the first target is what others are measured by.
+    pub(super) fn comparison(&self) -> Table {
+        let targets: Vec<&String> = self.targets.iter().collect();
+        let figures = |of: &dyn Fn(&Findings) -> Vec<f64>| -> Vec<Option<Figure>> {
+            let good = |target: &&String| {
+                let runs = self.runs.iter().filter(|run| run.is_good() && run.target() == **target);
+                Figure::of(runs.flat_map(|run| of(&run.found)))
+            };
+            targets.iter().map(good).collect()
+        };
+        let mut rows: Vec<Row> = QUANTITIES
+            .iter()
+            .filter_map(|quantity| summary::compared(quantity.name, quantity.unit, &figures(&quantity.of)))
+            .collect();
+        let errors: BTreeSet<&String> = self.runs.iter().flat_map(|run| run.found.again.keys()).collect();
+        for error in errors {
+            let count = |found: &Findings| vec![found.again.get(error).copied().unwrap_or(0) as f64];
+            rows.extend(summary::compared(&format!("asked again: {error}"), "answers", &figures(&count)));
+        }
+        let caption = format!("Medians, {}", summary::how_to_read("runs or rounds"));
+        Table { caption, columns: summary::side_by_side(&targets), rows }
+    }
+
+    pub(super) fn all_runs(&self) -> Table {
+        let names = ["file", "target", "standing", "began", "command", "remarks"];
+        let columns = names.map(Column::text).to_vec();
+        let rows = self.runs.iter().map(|run| run.row()).collect();
+        Table { caption: "Every run.".to_owned(), columns, rows }
+    }
+}
