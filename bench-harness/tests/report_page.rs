@@ -23,22 +23,15 @@ const WIDTH: usize = 1200;
 const HEIGHT: usize = 5600;
 /// As on a telephone, as far as a browser's window goes.
 const NARROW: usize = 500;
+/// Of a laptop's window.
+const SCREEN_HEIGHT: f64 = 800.0;
 
 #[test]
 fn the_page_is_whole_in_a_browser_in_light_and_dark() {
-    let Some(browser) = browser() else {
-        assert!(
-            std::env::var("REQUIRE").as_deref() != Ok("1"),
-            "no Chromium on this machine; BENCH_BROWSER names one"
-        );
-        eprintln!("skipped: no Chromium on this machine; BENCH_BROWSER names one");
-        return;
-    };
+    let Some(browser) = browser_or_excuse() else { return };
     let folder = Folder::new("page");
     let page = make_page(&folder.0);
-    let probed = folder.0.join("probed.html");
-    let text = fs::read_to_string(&page).unwrap();
-    fs::write(&probed, text.replace("</body>", &format!("<script>{PROBE}</script></body>"))).unwrap();
+    let probed = with_probe(&page);
     for (scheme, width) in [("light", WIDTH), ("dark", WIDTH), ("light", NARROW)] {
         let found = probe(&browser, &probed, scheme, width, &folder.0);
         check_probe(&found, scheme);
@@ -47,6 +40,18 @@ fn the_page_is_whole_in_a_browser_in_light_and_dark() {
         let picture = screenshot(&browser, &page, scheme, &folder.0);
         check_picture(&picture, scheme);
     }
+}
+
+#[test]
+fn the_answer_of_the_published_comparison_needs_no_scrolling() {
+    let Some(browser) = browser_or_excuse() else { return };
+    let folder = Folder::new("answer");
+    let results = Path::new(env!("CARGO_MANIFEST_DIR")).join("results");
+    let page =
+        report(&["paced", "small", "durable", "lagging", "sweep"].map(|it| results.join(it)), &folder.0);
+    let found = probe(&browser, &with_probe(&page), "light", WIDTH, &folder.0);
+    assert_eq!(found["answer"]["is_cut"], false);
+    assert!(found["answer"]["bottom"].as_f64().unwrap() < SCREEN_HEIGHT, "{}", found["answer"]);
 }
 
 /// Two targets in three rounds and one more run that may not be used; then a sweep of which one target does not hold
@@ -74,10 +79,14 @@ fn make_page(folder: &Path) -> PathBuf {
     for target in ["millstream", "kafka"] {
         write_groups(folder, target);
     }
+    report(&[folder.to_owned()], folder)
+}
+
+fn report(results: &[PathBuf], folder: &Path) -> PathBuf {
     let page = folder.join("report.html");
     let output = Command::new(env!("CARGO_BIN_EXE_millstream-bench"))
         .arg("report")
-        .arg(folder)
+        .args(results)
         .arg("-o")
         .arg(&page)
         .output()
@@ -180,8 +189,10 @@ const PROBE: &str = r#"
     }
   }
   const numbers = [...document.querySelectorAll('td.n')];
+  const answer = document.querySelector('.wide');
   const found = {
     plots, stray,
+    answer: { bottom: answer.getBoundingClientRect().bottom, is_cut: answer.scrollWidth > answer.clientWidth },
     scheme: matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light',
     left: numbers.filter(it => getComputedStyle(it).textAlign !== 'right').length,
     numbers: numbers.length,
@@ -196,6 +207,13 @@ const PROBE: &str = r#"
   out.textContent = 'FOUND' + btoa(unescape(encodeURIComponent(JSON.stringify(found)))) + 'END';
   document.body.append(out);
 "#;
+
+fn with_probe(page: &Path) -> PathBuf {
+    let probed = page.with_file_name("probed.html");
+    let text = fs::read_to_string(page).unwrap();
+    fs::write(&probed, text.replace("</body>", &format!("<script>{PROBE}</script></body>"))).unwrap();
+    probed
+}
 
 fn check_probe(found: &Value, scheme: &str) {
     assert_eq!(found["scheme"], scheme);
@@ -260,6 +278,16 @@ fn run(browser: &Path, scheme: &str, width: usize, folder: &Path, more: &[String
     let said: Vec<&str> = stderr.lines().filter(|line| line.contains("CONSOLE")).collect();
     assert_eq!(said, [""; 0], "on the console");
     output
+}
+
+fn browser_or_excuse() -> Option<PathBuf> {
+    let browser = browser();
+    if browser.is_none() {
+        let why = "no Chromium on this machine; BENCH_BROWSER names one";
+        assert!(std::env::var("REQUIRE").as_deref() != Ok("1"), "{why}");
+        eprintln!("skipped: {why}");
+    }
+    browser
 }
 
 fn browser() -> Option<PathBuf> {

@@ -82,5 +82,14 @@ fn ahead(targets: &[String], figures: &[Option<Figure>], lower_is_better: bool) 
     }
     let [(best, first), (_, next), ..] = all[..] else { return "–".to_owned() };
     let (more, less) = if lower_is_better { (next, first) } else { (first, next) };
-    format!("{best}, {}", more.ratio_to(less).shown())
+    format!("{}, {}", short(best, targets), more.ratio_to(less).shown())
+}
+
+/// Its name alone where no other has it, so that a row is one line; the column's heading says the rest.
+fn short<'t>(target: &'t str, targets: &[String]) -> &'t str {
+    fn name(title: &str) -> &str {
+        title.split([' ', ',']).next().unwrap_or(title)
+    }
+    let namesakes = targets.iter().filter(|other| name(other) == name(target)).count();
+    if namesakes == 1 { name(target) } else { target }
 }

@@ -46,11 +46,6 @@ fn intro(report: &Report, out: &mut String) {
     for warning in warnings(report) {
         let _ = writeln!(out, "<p class=\"warning\" role=\"note\">{}</p>", escaped(&warning));
     }
-    out.push_str(
-        "<p>Latency counts from the moment a record was due, not from when it was sent: a stall of the broker shows \
-         on every record that waited for it. A run in which the generator itself was late, or in which a record was \
-         lost, is marked and not used.</p>\n",
-    );
     if !report.left_out.is_empty() {
         out.push_str("<p>Files that were left out:</p>\n<ul>\n");
         for line in &report.left_out {
@@ -65,6 +60,11 @@ fn one_machine(machine: &Machine, at: usize, out: &mut String) {
     if let Some(answer) = answer::table(machine) {
         out.push_str(&answer.html());
     }
+    out.push_str(
+        "<p>Latency counts from the moment a record was due, not from when it was sent: a stall of the broker shows \
+         on every record that waited for it. A run in which the generator itself was late, or in which a record was \
+         lost, is marked and not used.</p>\n",
+    );
     if let Some(facts) = &machine.facts {
         out.push_str("<details><summary>The machine</summary>\n<dl>\n");
         for (name, value) in facts.lines() {

@@ -101,16 +101,21 @@ fn the_first_table_says_who_is_ahead_and_by_how_much() {
     let table = answer::table(&report.machines[0]).unwrap();
     let p99 = &table.rows[0].cells;
     assert_eq!((p99[0].as_str(), p99[1].as_str()), ("paced-1k, 1000 records/s", "ack p99"));
-    assert_eq!(p99.last().unwrap(), "a, fsync: every-ack, 2.00×");
-    assert_eq!(
-        table.rows[1].cells.last().unwrap(),
-        "a, fsync: every-ack, noise (1.00×)",
-        "the same CPU time"
-    );
+    assert_eq!(p99.last().unwrap(), "a, 2.00×");
+    assert_eq!(table.rows[1].cells.last().unwrap(), "a, noise (1.00×)", "the same CPU time");
     let page = html::page(&report);
     assert!(page.find("Who is ahead") < page.find("<details>"), "it needs no scrolling");
     let alone = self::report(vec![result("a", 1000.0, 10)]);
     assert!(answer::table(&alone.machines[0]).is_none());
+}
+
+#[test]
+fn who_is_ahead_of_a_namesake_is_named_in_full() {
+    let mut unflushed = result("a", 1000.0, 10);
+    unflushed.target.fsync = Some("os".to_owned());
+    let report = report(vec![result("a", 1000.0, 20), unflushed]);
+    let table = answer::table(&report.machines[0]).unwrap();
+    assert_eq!(table.rows[0].cells.last().unwrap(), "a, fsync: os, 2.00× ?");
 }
 
 #[test]
