@@ -6,6 +6,7 @@ mod cli;
 mod config;
 mod controller;
 mod coordinator;
+mod log_limit;
 mod loggers;
 mod metrics;
 mod net;

@@ -7,15 +7,21 @@ use protocol::api_key::ApiKey;
 use storage::log::Flushed;
 
 pub(crate) mod clients;
+pub(crate) mod coordinators;
 pub(crate) mod exposition;
 pub(crate) mod groups;
 pub(crate) mod histogram;
+pub(crate) mod membership;
 pub(crate) mod quotas;
+pub(crate) mod replication;
 
 use clients::ClientMetrics;
+use coordinators::CoordinatorMetrics;
 use groups::GroupMetrics;
 use histogram::Histogram;
+use membership::MembershipMetrics;
 use quotas::QuotaMetrics;
+use replication::ReplicationMetrics;
 
 /// Where requests of an API that does not exist are counted.
 const UNKNOWN_API: i16 = -1;
@@ -72,6 +78,9 @@ pub(crate) struct Metrics {
     pub(crate) sent_bytes: Counter,
     /// Of the audit log.
     pub(crate) audit_lines_dropped: Counter,
+    pub(crate) coordinators: CoordinatorMetrics,
+    pub(crate) membership: MembershipMetrics,
+    pub(crate) replication: ReplicationMetrics,
     /// From a batch's append until it is on stable storage.
     durable_ns: RefCell<Histogram>,
     flushes: RefCell<Flushes>,
@@ -124,58 +133,60 @@ impl Metrics {
         }
     }
 
+    fn values(&self) -> Vec<Value> {
+        vec![
+            Value::counter("connections_refused", "Connections over a limit", &self.connections_refused),
+            Value::counter(
+                "tls_handshakes_failed",
+                "Connections without common keys",
+                &self.handshakes_failed,
+            ),
+            Value::counter(
+                "connections_moved",
+                "Connections that went to the core they work for",
+                &self.connections_moved,
+            ),
+            Value::counter("core_hops", "Requests' work sent to another core", &self.hops),
+            Value::counter("produced_batches", "Batches appended for clients", &self.produced_batches),
+            Value::counter("produced_records", "Records appended for clients", &self.produced_records),
+            Value::counter("produced_bytes", "Bytes appended for clients", &self.produced_bytes),
+            Value::counter("fetched_bytes", "Record bytes given to clients", &self.fetched_bytes),
+            Value::counter("replicated_bytes", "Record bytes taken in from leaders", &self.replicated_bytes),
+            Value::counter("deleted_segments", "Segments deleted by retention", &self.deleted_segments),
+            Value::counter("deleted_bytes", "Bytes of segments deleted by retention", &self.deleted_bytes),
+            Value::counter("cleaner_runs", "Compactions of a log", &self.cleaner_runs),
+            Value::counter("cleaner_read_bytes", "Bytes read by compaction", &self.cleaner_read_bytes),
+            Value::counter(
+                "cleaner_written_bytes",
+                "Bytes written by compaction",
+                &self.cleaner_written_bytes,
+            ),
+            Value::counter(
+                "cleaner_removed_bytes",
+                "Bytes that compaction made of no use",
+                &self.cleaner_removed_bytes,
+            ),
+            Value::counter("received_bytes", "Bytes that came from clients", &self.received_bytes),
+            Value::counter("sent_bytes", "Bytes that went to clients", &self.sent_bytes),
+            Value::counter(
+                "audit_lines_dropped",
+                "Lines of the audit log that were not written, since there were too many",
+                &self.audit_lines_dropped,
+            ),
+        ]
+    }
+
     /// A copy for the control thread.
     pub(crate) fn snapshot(&self) -> Snapshot {
         Snapshot {
             apis: self.apis.borrow().clone(),
-            values: vec![
-                Value::counter("connections_refused", "Connections over a limit", &self.connections_refused),
-                Value::counter(
-                    "tls_handshakes_failed",
-                    "Connections without common keys",
-                    &self.handshakes_failed,
-                ),
-                Value::counter(
-                    "connections_moved",
-                    "Connections that went to the core they work for",
-                    &self.connections_moved,
-                ),
-                Value::counter("core_hops", "Requests' work sent to another core", &self.hops),
-                Value::counter("produced_batches", "Batches appended for clients", &self.produced_batches),
-                Value::counter("produced_records", "Records appended for clients", &self.produced_records),
-                Value::counter("produced_bytes", "Bytes appended for clients", &self.produced_bytes),
-                Value::counter("fetched_bytes", "Record bytes given to clients", &self.fetched_bytes),
-                Value::counter(
-                    "replicated_bytes",
-                    "Record bytes taken in from leaders",
-                    &self.replicated_bytes,
-                ),
-                Value::counter("deleted_segments", "Segments deleted by retention", &self.deleted_segments),
-                Value::counter(
-                    "deleted_bytes",
-                    "Bytes of segments deleted by retention",
-                    &self.deleted_bytes,
-                ),
-                Value::counter("cleaner_runs", "Compactions of a log", &self.cleaner_runs),
-                Value::counter("cleaner_read_bytes", "Bytes read by compaction", &self.cleaner_read_bytes),
-                Value::counter(
-                    "cleaner_written_bytes",
-                    "Bytes written by compaction",
-                    &self.cleaner_written_bytes,
-                ),
-                Value::counter(
-                    "cleaner_removed_bytes",
-                    "Bytes that compaction made of no use",
-                    &self.cleaner_removed_bytes,
-                ),
-                Value::counter("received_bytes", "Bytes that came from clients", &self.received_bytes),
-                Value::counter("sent_bytes", "Bytes that went to clients", &self.sent_bytes),
-                Value::counter(
-                    "audit_lines_dropped",
-                    "Lines of the audit log that were not written, since there were too many",
-                    &self.audit_lines_dropped,
-                ),
-            ],
+            values: [
+                self.values(),
+                self.coordinators.values(),
+                self.membership.values(),
+                self.replication.values(),
+            ]
+            .concat(),
             durable_ns: self.durable_ns.borrow().clone(),
             flushes: self.flushes.borrow().clone(),
             groups: GroupMetrics::default(),

@@ -20,7 +20,7 @@ const LAYERS: &[&[&str]] = &[
     &["shard"],
     &["partition", "coordinator", "controller"],
     &["peer", "metadata", "security", "quotas", "telemetry"],
-    &["transport", "config", "loggers", "metrics", "patience", "promise"],
+    &["transport", "config", "log_limit", "loggers", "metrics", "patience", "promise"],
 ];
 
 /// Our crates: folder, package, which of ours it may depend on.

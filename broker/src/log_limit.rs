@@ -1,0 +1,94 @@
+//! Rate limits for log lines about conditions that repeat or last. Times are those of [`reactor::Host::now_ns`].
+
+use std::cell::Cell;
+use std::time::Duration;
+
+/// The least time between two lines about the same condition.
+const INTERVAL_NS: u64 = 30_000_000_000;
+/// A failure that a retry cures within this time is routine: a leader election, a restart.
+const GRACE_NS: u64 = 2_000_000_000;
+
+/// For an event that can occur at any rate, such as a refused request: the first is logged, then one per interval.
+#[derive(Debug, Default)]
+pub(crate) struct LogLimit {
+    next_ns: Cell<u64>,
+    suppressed: Cell<u64>,
+}
+
+impl LogLimit {
+    /// If this event is to be logged, the number of events suppressed since the last line.
+    pub(crate) fn admit(&self, now_ns: u64) -> Option<u64> {
+        if now_ns < self.next_ns.get() {
+            self.suppressed.set(self.suppressed.get() + 1);
+            return None;
+        }
+        self.next_ns.set(now_ns + INTERVAL_NS);
+        Some(self.suppressed.take())
+    }
+}
+
+/// For an operation that is retried: a warning once it has failed for a while, one per interval after that, and a
+/// line when it works again.
+#[derive(Debug, Default)]
+pub(crate) struct FailureStreak {
+    since_ns: Cell<Option<u64>>,
+    warned_ns: Cell<Option<u64>>,
+}
+
+impl FailureStreak {
+    /// Records a failure. If a warning is due, for how long the operation has been failing.
+    pub(crate) fn failed(&self, now_ns: u64) -> Option<Duration> {
+        let since_ns = self.since_ns.get().unwrap_or(now_ns);
+        self.since_ns.set(Some(since_ns));
+        let due_ns = self.warned_ns.get().map_or(since_ns + GRACE_NS, |warned_ns| warned_ns + INTERVAL_NS);
+        (now_ns >= due_ns).then(|| {
+            self.warned_ns.set(Some(now_ns));
+            Duration::from_nanos(now_ns - since_ns)
+        })
+    }
+
+    /// Records a success. If the streak that it ends was warned about, how long that lasted.
+    pub(crate) fn succeeded(&self, now_ns: u64) -> Option<Duration> {
+        let since_ns = self.since_ns.take()?;
+        self.warned_ns.take().map(|_| Duration::from_nanos(now_ns - since_ns))
+    }
+
+    /// Whether the current streak has outlasted the grace period.
+    pub(crate) fn is_lasting(&self) -> bool {
+        self.warned_ns.get().is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND_NS: u64 = 1_000_000_000;
+
+    #[test]
+    fn one_event_per_interval_is_admitted_with_the_count_of_the_others() {
+        let limit = LogLimit::default();
+        let admitted: Vec<_> =
+            (0..70).filter_map(|second| Some((second, limit.admit(second * SECOND_NS)?))).collect();
+        assert_eq!(admitted, [(0, 0), (30, 29), (60, 29)]);
+    }
+
+    #[test]
+    fn lasting_failure_is_reported_after_the_grace_period_and_then_once_per_interval() {
+        let streak = FailureStreak::default();
+        let warnings: Vec<_> = (10..80).filter_map(|second| streak.failed(second * SECOND_NS)).collect();
+        assert_eq!(warnings, [2, 32, 62].map(Duration::from_secs));
+        assert!(streak.is_lasting());
+        assert_eq!(streak.succeeded(80 * SECOND_NS), Some(Duration::from_secs(70)));
+        assert!(!streak.is_lasting());
+    }
+
+    #[test]
+    fn brief_failures_are_not_reported() {
+        let streak = FailureStreak::default();
+        for second in (0..60).step_by(2) {
+            assert_eq!(streak.failed(second * SECOND_NS), None);
+            assert_eq!(streak.succeeded((second + 1) * SECOND_NS), None);
+        }
+    }
+}
