@@ -1,6 +1,6 @@
 //! PLAIN (RFC 4616): name and password as they are.
 
-use ring::digest::{SHA256, digest};
+use aws_lc_rs::digest::{SHA256, digest};
 use subtle::ConstantTimeEq;
 
 use super::exchange::{Refused, Shown};

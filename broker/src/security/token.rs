@@ -2,8 +2,8 @@
 
 use std::num::NonZeroU32;
 
+use aws_lc_rs::hmac::{HMAC_SHA512, Key, sign};
 use bytes::Bytes;
-use ring::hmac::{HMAC_SHA512, Key, sign};
 
 use super::scram::{Credential, Hash, ITERATIONS_MIN};
 use crate::transport::settings::Secret;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use rustls::crypto::ring::kx_group;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::aws_lc_rs::kx_group;
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::{NoServerSessionStorage, ProducesTickets};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion, version};
@@ -36,7 +36,7 @@ pub(crate) fn server(settings: &SslSettings) -> Result<Arc<ServerConfig>, StoreE
     // packet that follows the handshake.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.ticketer = match settings.client_auth {
-        ClientAuth::None => ring::Ticketer::new().map_err(wrong("ssl.protocol"))?,
+        ClientAuth::None => aws_lc_rs::Ticketer::new().map_err(wrong("ssl.protocol"))?,
         ClientAuth::Requested | ClientAuth::Required => Arc::new(VoidTickets),
     };
     config.send_tls13_tickets = 1;
@@ -113,7 +113,7 @@ fn wrong<E: ToString>(setting: &'static str) -> impl Fn(E) -> StoreError {
 pub(super) fn good_ciphers() -> CryptoProvider {
     // Without secp384r1: rustls would prefer it, at ten times the CPU and another way there and back, and nobody has it alone.
     let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1];
-    CryptoProvider { kx_groups, ..ring::default_provider() }
+    CryptoProvider { kx_groups, ..aws_lc_rs::default_provider() }
 }
 
 /// With the ciphers that are wanted. Of those that Java has only the good ones are there.

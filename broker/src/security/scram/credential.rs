@@ -2,9 +2,9 @@
 
 use std::num::NonZeroU32;
 
+use aws_lc_rs::{digest, hmac, pbkdf2};
 use bytes::Bytes;
 use cluster::metadata::Security;
-use ring::{digest, hmac, pbkdf2};
 use subtle::ConstantTimeEq;
 
 pub(crate) const ITERATIONS_MIN: u32 = 4096;
