@@ -73,6 +73,7 @@ pub(crate) struct Partition {
     decision: RefCell<Option<Promise<Decision>>>,
     state: RefCell<State>,
     queued: RefCell<VecDeque<append::Queued>>,
+    late_markers: transactions::LateMarkers,
     flushing: Cell<bool>,
     sweeping: Cell<bool>,
 }
@@ -100,6 +101,7 @@ impl Partition {
             decision: RefCell::default(),
             state: RefCell::new(State::Closed(known)),
             queued: RefCell::default(),
+            late_markers: transactions::LateMarkers::default(),
             flushing: Cell::new(false),
             sweeping: Cell::new(false),
         }

@@ -158,6 +158,7 @@ pub(crate) struct Shard {
     pub(crate) groups: Coordinators<Groups>,
     pub(crate) transactions: Coordinators<Transactions>,
     pub(crate) verifying: Verifying,
+    marker_health: transactions::MarkerHealth,
     /// Other ones.
     brokers: Brokers,
     pub(crate) cleaning: Cleaning,
@@ -229,6 +230,7 @@ impl Shard {
             groups: Coordinators::new(config.groups.clone()),
             transactions: Coordinators::new(config.transactions),
             verifying: Verifying::default(),
+            marker_health: transactions::MarkerHealth::default(),
             brokers: Brokers::default(),
             live: Cell::new(config.live),
             cleaning: Cleaning::new(config.live.log_cleaner),

@@ -71,7 +71,7 @@ impl<M: Machine + 'static> Coordinator<M> {
         let mut machine = M::new(self.settings.clone());
         each_record(&log, |found| match found {
             Found::Record(placed) => take_in(&mut machine, &placed),
-            Found::Marker { producer_id, is_commit } => {
+            Found::Marker { producer_id, is_commit, .. } => {
                 machine.end_transaction(producer_id, is_commit);
                 Ok(())
             }

@@ -31,6 +31,7 @@ pub(crate) enum Found<'a> {
     Record(Placed<'a>),
     /// The end of a producer's transaction.
     Marker {
+        offset: i64,
         producer_id: i64,
         is_commit: bool,
     },
@@ -107,7 +108,7 @@ fn each_of_batch<E: From<ReadError>>(
                 ControlRecord::Abort { .. } => false,
                 _ => continue,
             };
-            each(Found::Marker { producer_id: batch.producer_id(), is_commit })?;
+            each(Found::Marker { offset: batch.base_offset(), producer_id: batch.producer_id(), is_commit })?;
             continue;
         }
         each(Found::Record(Placed {

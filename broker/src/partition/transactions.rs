@@ -32,6 +32,10 @@ impl Marker {
     }
 }
 
+/// Markers that are in the log but were not replicated before their deadline.
+#[derive(Default)]
+pub(super) struct LateMarkers {}
+
 impl Partition {
     /// Whether the producer has a transaction open here, so that its next batch needs nobody's leave. False while the log is closed.
     pub(crate) fn has_transaction_of(&self, producer: ProducerEpoch) -> bool {

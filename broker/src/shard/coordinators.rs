@@ -20,6 +20,7 @@ use storage::disk::LocalFuture;
 use super::{PartitionId, Shard};
 use crate::config::Config;
 use crate::coordinator::{Answered, Coordinator, Question};
+use crate::log_limit::LogLimit;
 
 /// How long the creation of an internal topic may take, in the controller's eyes.
 const CREATE_TIMEOUT_MS: i32 = 5_000;
@@ -45,11 +46,13 @@ pub(crate) trait Coordinated: Machine<Reply: Send + 'static> + 'static {
 pub(crate) struct Coordinators<M: Machine> {
     settings: Arc<M::Settings>,
     running: RefCell<BTreeMap<PartitionId, Rc<Coordinator<M>>>>,
+    /// For warnings about what these coordinators do not serve.
+    pub(super) unserved_log: LogLimit,
 }
 
 impl<M: Machine + 'static> Coordinators<M> {
     pub(crate) fn new(settings: M::Settings) -> Self {
-        Self { settings: Arc::new(settings), running: RefCell::default() }
+        Self { settings: Arc::new(settings), running: RefCell::default(), unserved_log: LogLimit::default() }
     }
 
     /// One that has been asked for.

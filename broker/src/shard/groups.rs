@@ -6,12 +6,15 @@ use std::time::Duration;
 use cluster::groups::{Command, Groups};
 use protocol::ids::Uuid;
 use protocol::messages::create_topics_request::CreatableTopic;
+use reactor::host;
 
-use super::Shard;
 use super::coordinators::{Coordinated, Coordinators};
+use super::{PartitionId, Shard};
 use crate::config::Config;
 use crate::config::groups::OFFSETS_TOPIC;
 use crate::metrics::groups::GroupMetrics;
+
+const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
 impl Coordinated for Groups {
     fn topic(config: &Config) -> &CreatableTopic {
@@ -35,6 +38,20 @@ impl Shard {
         }
         let gone = || Command::TopicsDeleted(vec![(name.to_owned(), id)]);
         self.groups.all().iter().for_each(|coordinator| coordinator.tell(gone()));
+    }
+
+    /// This broker leads a partition. In `__share_group_state` that makes it a share coordinator, which it cannot be.
+    pub(super) fn warn_if_share_state(&self, id: PartitionId) {
+        let is_share_state =
+            self.image.borrow().topics.by_id(id.topic).is_some_and(|topic| &*topic.name == SHARE_STATE_TOPIC);
+        if is_share_state && let Some(suppressed) = self.groups.unserved_log.admit(host().now_ns()) {
+            tracing::warn!(
+                partition = id.index,
+                suppressed,
+                "this broker leads a partition of {SHARE_STATE_TOPIC} but does not serve share groups, so those \
+                 with state in it get no records; move that topic's replicas to Apache Kafka brokers"
+            );
+        }
     }
 
     pub(crate) fn measure_groups(&self) -> GroupMetrics {

@@ -80,6 +80,9 @@ impl Shard {
             return self.drop_replica(id);
         }
         let is_led = registered.leader == node_id;
+        if is_led {
+            self.warn_if_share_state(id);
+        }
         let known = self.partitions.borrow().get(&id).cloned();
         let partition = match known {
             Some(partition) => {

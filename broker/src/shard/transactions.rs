@@ -41,6 +41,10 @@ impl Coordinated for Transactions {
     }
 }
 
+/// Partitions that do not take markers.
+#[derive(Default)]
+pub(super) struct MarkerHealth {}
+
 /// How soon markers are tried again that a partition did not take.
 const RETRY: Duration = Duration::from_millis(100);
 
