@@ -27,6 +27,32 @@ impl LogLimit {
     }
 }
 
+/// For an event that deserves a line each time, but can hit thousands of partitions at once.
+#[derive(Debug, Default)]
+pub(crate) struct LogBudget {
+    renewal_ns: Cell<u64>,
+    lines_left: Cell<u32>,
+    suppressed: Cell<u64>,
+}
+
+impl LogBudget {
+    const LINES_PER_INTERVAL: u32 = 50;
+
+    /// If this event is to be logged, the number of events suppressed since the last line.
+    pub(crate) fn admit(&self, now_ns: u64) -> Option<u64> {
+        if now_ns >= self.renewal_ns.get() {
+            self.renewal_ns.set(now_ns + INTERVAL_NS);
+            self.lines_left.set(Self::LINES_PER_INTERVAL);
+        }
+        let Some(lines_left) = self.lines_left.get().checked_sub(1) else {
+            self.suppressed.set(self.suppressed.get() + 1);
+            return None;
+        };
+        self.lines_left.set(lines_left);
+        Some(self.suppressed.take())
+    }
+}
+
 /// For an operation that is retried: a warning once it has failed for a while, one per interval after that, and a
 /// line when it works again.
 #[derive(Debug, Default)]
@@ -81,6 +107,14 @@ mod tests {
         assert!(streak.is_lasting());
         assert_eq!(streak.succeeded(80 * SECOND_NS), Some(Duration::from_secs(70)));
         assert!(!streak.is_lasting());
+    }
+
+    #[test]
+    fn burst_is_admitted_up_to_the_budget_and_the_rest_is_counted() {
+        let budget = LogBudget::default();
+        assert_eq!((0..1000).filter_map(|_| budget.admit(SECOND_NS)).count(), 50);
+        assert_eq!(budget.admit(30 * SECOND_NS), None);
+        assert_eq!(budget.admit(31 * SECOND_NS), Some(951));
     }
 
     #[test]

@@ -176,13 +176,13 @@ impl Home {
         true
     }
 
-    /// Another topic's entry for the folder stays.
+    /// Another topic's entry for the folder stays. So does the cleaner's checkpoint, which is still in its
+    /// file: the next log of that name lowers it when it is opened.
     pub(crate) fn forget(&self, dir: &LogDir) {
         let (folder, mut known) = (dir.folder(), self.known.borrow_mut());
         self.noted.borrow_mut().remove(&folder);
         if known.get(&folder).is_some_and(|entry| entry.topic_id == dir.topic_id.0) {
             known.remove(&folder);
-            self.cleaned.borrow_mut().remove(&folder);
             self.changed.set(true);
         }
     }
