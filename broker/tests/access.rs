@@ -3,6 +3,8 @@
 //! Nobody logs in here: callers are told apart by the loopback address that they come from, and each has rights of its own.
 #![allow(clippy::disallowed_methods, reason = "a test of processes needs processes, files and ports")]
 
+#[path = "access/changing_metadata.rs"]
+mod changing_metadata;
 #[path = "access/requests.rs"]
 mod requests;
 #[path = "start/started.rs"]

@@ -230,6 +230,31 @@ fn a_delegation_token_lets_in_until_it_ends() {
 }
 
 #[test]
+fn a_token_of_another_principal_type_is_not_the_user_of_that_name() {
+    let broker = Guarded::start("logins-token-types", &["delegation.token.secret.key=geheim"]);
+    let logs_in = |owner_type: &str| {
+        let request = CreateDelegationTokenRequest {
+            owner_principal_type: Some(owner_type.into()),
+            owner_principal_name: Some("dave".into()),
+            ..Default::default()
+        };
+        let token: CreateDelegationTokenResponse = broker.logged_in("carol", "c").ask(3, &request);
+        let password = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, &token.hmac);
+        let text = format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\nsasl.jaas.config=\
+             org.apache.kafka.common.security.scram.ScramLoginModule required username=\"{}\" \
+             password=\"{password}\" tokenauth=\"true\";\n",
+            token.token_id
+        );
+        let properties = broker.server.data().with_file_name("token.properties");
+        std::fs::write(&properties, text).expect("a file of ours");
+        let (address, path) = (broker.address.to_string(), properties.to_str().expect("a path of ours"));
+        run(&["topic", "list", "-b", &address, "--timeout", "3", "--command-config", path], b"").code == 0
+    };
+    assert_eq!(["User", "Group"].map(logs_in), [true, false]);
+}
+
+#[test]
 fn tokens_of_others_need_a_right() {
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let settings = ["delegation.token.secret.key=geheim", authorizer, "super.users=User:ANONYMOUS"];

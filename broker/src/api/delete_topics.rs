@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
 use cluster::controller::{Command, DeleteTopics, Reply as Decided};
+use cluster::metadata::Image;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -45,7 +46,8 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
     }))
 }
 
-/// Takes out the topics that the caller may not delete. What comes twice is refused by the controller.
+/// Takes out the topics that the caller may not delete, and those that cannot be authorized. The controller's image may
+/// be newer than this core's, so nothing is passed on because it looks absent here.
 fn forbidden(
     shard: &Shard,
     rights: Rights<'_>,
@@ -60,30 +62,49 @@ fn forbidden(
     asked.topics.iter().for_each(|topic| count(topic.name.clone(), topic.topic_id));
     let image = shard.image.borrow();
     let mut denied = Vec::new();
-    let mut is_allowed = |name: &Option<String>, id: Uuid| {
-        let found = image.topics.by_id(id);
-        let (true, Some(topic)) =
-            (counts[&(name.clone(), id)] == 1, name.as_deref().xor(found.map(|it| &*it.name)))
-        else {
-            return true;
-        };
-        let may_see = rights.show(Operation::Describe, Resource::topic(topic));
-        let is_missing = may_see && id.is_zero() && image.topics.by_name(topic).is_none();
-        if is_missing || rights.allow(Operation::Delete, Resource::topic(topic)) && may_see {
+    let mut is_passed_on = |name: &Option<String>, id: Uuid| {
+        // The controller refuses these whatever its image holds: duplicates, and both or neither of name and id.
+        if counts[&(name.clone(), id)] > 1 || name.is_some() != id.is_zero() {
             return true;
         }
-        denied.push(DeletableTopicResult {
-            // Kafka: an id is no secret, the name that belongs to it is one.
-            name: (may_see || id.is_zero()).then(|| topic.to_owned()),
-            topic_id: id,
-            error_code: ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
-            error_message: refusal(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
-        });
-        false
+        let refused = authorize(&image, rights, name.as_deref(), id).err();
+        let is_allowed = refused.is_none();
+        denied.extend(refused);
+        is_allowed
     };
-    asked.topic_names.retain(|name| is_allowed(&Some(name.clone()), Uuid::ZERO));
-    asked.topics.retain(|topic| is_allowed(&topic.name, topic.topic_id));
+    asked.topic_names.retain(|name| is_passed_on(&Some(name.clone()), Uuid::ZERO));
+    asked.topics.retain(|topic| is_passed_on(&topic.name, topic.topic_id));
     denied
+}
+
+/// A topic given by name, or else by id. An id never changes its name, so the check holds for any later image.
+fn authorize(
+    image: &Image,
+    rights: Rights<'_>,
+    name: Option<&str>,
+    topic_id: Uuid,
+) -> Result<(), DeletableTopicResult> {
+    let refused = |name: Option<&str>, error: ErrorCode, error_message| DeletableTopicResult {
+        name: name.map(str::to_owned),
+        topic_id,
+        error_code: error.0,
+        error_message,
+    };
+    let Some(topic) = name.or_else(|| image.topics.by_id(topic_id).map(|it| &*it.name)) else {
+        let message = "This server does not host this topic ID.";
+        return Err(refused(None, ErrorCode::UNKNOWN_TOPIC_ID, Some(message.to_owned())));
+    };
+    let may_see = rights.show(Operation::Describe, Resource::topic(topic));
+    if rights.allow(Operation::Delete, Resource::topic(topic)) && may_see {
+        return Ok(());
+    }
+    if may_see && image.topics.by_name(topic).is_none() {
+        let message = "This server does not host this topic-partition.";
+        return Err(refused(name, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, Some(message.to_owned())));
+    }
+    let error = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+    // Kafka: an id is no secret, the name that belongs to it is one.
+    Err(refused(may_see.then_some(topic).or(name), error, refusal(error)))
 }
 
 /// Every topic asked for, when the decision could not be made durable.

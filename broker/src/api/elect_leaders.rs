@@ -21,7 +21,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ElectL
         return refused;
     }
     if !shard.rights(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
-        return header.reply(&denied(asked));
+        return header.reply(&denied(asked, header.version));
     }
     let deciding = shard.decide(Command::ElectLeaders(asked));
     Reply::Later(Box::pin(async move {
@@ -36,7 +36,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ElectL
     }))
 }
 
-fn denied(asked: ElectLeadersRequest) -> ElectLeadersResponse {
+fn denied(asked: ElectLeadersRequest, version: i16) -> ElectLeadersResponse {
     let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
     let partition =
         |partition_id| PartitionResult { partition_id, error_code: error.0, error_message: refusal(error) };
@@ -45,7 +45,8 @@ fn denied(asked: ElectLeadersRequest) -> ElectLeadersResponse {
         partition_result: it.partitions.into_iter().map(partition).collect(),
     });
     ElectLeadersResponse {
-        error_code: error.0,
+        // Version 0 has errors of partitions only.
+        error_code: if version == 0 { 0 } else { error.0 },
         replica_election_results: topics.collect(),
         ..ElectLeadersResponse::default()
     }

@@ -51,10 +51,14 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
             Err(error) => return empty(&shard, &header, error, 0, 0),
         };
         // Kafka: the whole request is refused, unless none of it can be read anyway.
-        if !limits.isolation_is_known && plan.partitions.iter().any(|(key, _)| is_there(&shard, key)) {
+        if !limits.isolation_is_known && has_readable(&shard, &caller, &plan, &limits) {
             return refused_whole(&shard, &header, &body);
         }
-        let found = fetch(&shard, &caller, &plan, &limits, rack.as_deref()).await;
+        let authorized_at = shard.image.borrow().offset;
+        let mut found = fetch(&shard, &caller, &plan, &limits, rack.as_deref()).await;
+        if shard.image.borrow().offset != authorized_at {
+            withhold_revoked(shard.rights(&caller, ApiKey::Fetch), &plan, &limits, &mut found);
+        }
         let wait_ms = throttle_time_ms(&shard, &caller, &client_id, &limits, &found);
         if wait_ms > 0 {
             // Kafka: nothing is said, and the session goes on as if nothing had been asked.
@@ -86,10 +90,6 @@ fn plan(shard: &Rc<Shard>, asked: Asked) -> Planned {
         host().send(home, Box::new(move || crate::shard::here().sessions.borrow_mut().close(id)));
     }
     Planned::Here(shard.sessions.borrow_mut().plan(asked, now_ms))
-}
-
-fn is_there(shard: &Shard, key: &Key) -> bool {
-    shard.find(key.topic.key(), key.partition).is_ok()
 }
 
 struct Limits {
@@ -307,6 +307,24 @@ fn may_read<'a>(rights: Rights<'a>, limits: &Limits) -> impl FnMut(&'a TopicRef)
             let may_read = rights.allow_topic(Operation::Read, topic.key());
             last = Some((topic, may_read));
             may_read
+        }
+    }
+}
+
+/// Whether a partition exists is a secret from a caller who may not read it.
+fn has_readable(shard: &Shard, caller: &Caller, plan: &Plan, limits: &Limits) -> bool {
+    let mut may_read = may_read(shard.rights(caller, ApiKey::Fetch), limits);
+    let mut keys = plan.partitions.iter().map(|(key, _)| key);
+    keys.any(|key| may_read(&key.topic) && shard.find(key.topic.key(), key.partition).is_ok())
+}
+
+/// A fetch may wait for as long as its client likes: it must not get records after its right was revoked.
+fn withhold_revoked(rights: Rights<'_>, plan: &Plan, limits: &Limits, found: &mut [Found]) {
+    let mut may_read = may_read(rights, limits);
+    for ((key, _), found) in plan.partitions.iter().zip(found) {
+        if found.error.is_none() && !may_read(&key.topic) {
+            *found =
+                Found { aborted: Some(Vec::new()), ..Found::refused(ErrorCode::TOPIC_AUTHORIZATION_FAILED) };
         }
     }
 }

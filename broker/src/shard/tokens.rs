@@ -44,7 +44,8 @@ impl Shard {
         let rules = self.config.delegation_tokens.as_ref()?;
         let image = self.image.borrow();
         let token = image.security.tokens.get(id).filter(|token| ends_ms(token) > host().wall_ms())?;
-        let owner = token.owner.parse::<Principal>().ok()?;
+        // A login yields a user: a token of `Group:admin` must not become `User:admin`.
+        let owner = token.owner.parse::<Principal>().ok().filter(|owner| &*owner.kind == "User")?;
         let mut known = self.token_credentials.borrow_mut();
         let key = (id.to_owned(), hash);
         if !known.contains_key(&key) {

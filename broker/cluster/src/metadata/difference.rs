@@ -15,6 +15,8 @@ impl Image {
         let mut changes = self.feature_changes(to);
         changes.extend(self.removals(to));
         changes.extend(self.topic_changes(to));
+        // Order: a broker serves requests after each removal of a topic, and must not do so with half of the ACLs changed.
+        changes.extend(self.security_removals(to));
         let rest = to.records().filter(|record| match record {
             MetadataRecord::FeatureLevel(_) | MetadataRecord::Topic(_) | MetadataRecord::Partition(_) => {
                 false
@@ -56,7 +58,6 @@ impl Image {
                 }));
             }
         }
-        gone.extend(self.security_removals(to));
         gone
     }
 
@@ -157,6 +158,18 @@ mod tests {
     fn acl(id: u8) -> MetadataRecord {
         let id = Uuid([id; 16]);
         MetadataRecord::AccessControlEntry(AccessControlEntryRecord { id, ..Default::default() })
+    }
+
+    #[test]
+    fn acls_change_only_after_the_last_topic_is_removed() {
+        let from = image(&[topic(1, "goes", &[1]), vec![acl(1)]].concat());
+        let changes = from.changes_to(&image(&[acl(2)]));
+        use MetadataRecord as R;
+        let is_in_order = matches!(
+            changes[..],
+            [R::RemoveTopic(_), R::RemoveAccessControlEntry(_), R::AccessControlEntry(_), ..]
+        );
+        assert!(is_in_order, "{changes:?}");
     }
 
     #[test]
