@@ -49,6 +49,7 @@ mod describe_transactions;
 mod describe_user_scram_credentials;
 mod elect_leaders;
 mod end_txn;
+mod envelope;
 mod expire_delegation_token;
 mod fetch;
 mod find_coordinator;
@@ -252,8 +253,6 @@ pub(crate) enum Reason {
     ProduceFailed,
     /// A message of ours that cannot be said in the version asked.
     Unanswerable,
-    /// It was for the cluster's controller, and none has answered in time.
-    NoController,
     /// It has not logged in, and asks for something else; or its time is over.
     NotLoggedIn,
     LoginFailed,
@@ -354,7 +353,7 @@ pub(crate) fn dispatch(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Repl
         return login_failed(shard, Reply::Close(Reason::NotLoggedIn));
     }
     if let Some(whole) = whole.filter(|_| is_for_controller(key) && !keeps_tokens_from(shard, caller, key)) {
-        return forward(shard, caller, whole);
+        return envelope::handle(shard, caller, request, whole);
     }
     match APIS.iter().find(|api| api.key == key) {
         Some(api) => (api.handle)(shard, caller, request),
@@ -380,16 +379,6 @@ async fn last_word(delay: Duration, last: Reply) -> Reply {
         Reply::Now(response) => Reply::Last(response),
         closed => closed,
     }
-}
-
-/// Has the cluster's controller answer, which is another node. If none does, the client hears nothing else than that: it asks again.
-fn forward(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Reply {
-    let answering = shard.forward(frame, caller);
-    Reply::Later(Box::pin(async move {
-        let Some(answer) = answering.await else { return Reply::Close(Reason::NoController) };
-        let length = i32::try_from(answer.len()).expect("an answer under 2 GiB");
-        Reply::Now(Response { parts: vec![Bytes::copy_from_slice(&length.to_be_bytes()), answer] })
-    }))
 }
 
 /// What a producer is told that was replaced: by an error that says so, if its version knows it.

@@ -60,6 +60,7 @@ pub(crate) struct Metrics {
     pub(crate) connections_moved: Counter,
     /// Work sent to another core.
     pub(crate) hops: Counter,
+    pub(crate) controller_request_failures: Counter,
     pub(crate) produced_batches: Counter,
     pub(crate) produced_bytes: Counter,
     pub(crate) produced_records: Counter,
@@ -165,6 +166,11 @@ impl Metrics {
                 "cleaner_removed_bytes",
                 "Bytes that compaction made of no use",
                 &self.cleaner_removed_bytes,
+            ),
+            Value::counter(
+                "controller_request_failures",
+                "Requests to the controller that timed out or were refused",
+                &self.controller_request_failures,
             ),
             Value::counter("received_bytes", "Bytes that came from clients", &self.received_bytes),
             Value::counter("sent_bytes", "Bytes that went to clients", &self.sent_bytes),

@@ -40,6 +40,10 @@ pub(crate) enum PeerError {
     Unserved { address: Address, api: &'static str },
     #[error("{address} answers {api} with what makes no sense: {why}")]
     Malformed { address: Address, api: &'static str, why: String },
+    #[error(
+        "no active controller is known; check that a majority of the controllers is running and reachable"
+    )]
+    NoController,
 }
 
 /// How this node shows other ones who it is, and whom it believes. By default there is nothing to show.
@@ -82,6 +86,8 @@ const ANSWER_BYTES_MAX: usize = 512 << 20;
 const READ_BYTES: usize = 256 << 10;
 /// The first version whose answer every Kafka with a metadata log gives.
 const API_VERSIONS: i16 = 3;
+/// The least time that one of a name's addresses is given, so that a slow handshake can complete.
+const CONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 impl Peer {
     pub(crate) fn new(address: Address, client_id: impl Into<String>, credentials: &Credentials) -> Self {
@@ -115,7 +121,7 @@ impl Peer {
             let is_due = |open: &Open| open.until_ns.is_some_and(|until_ns| host().now_ns() >= until_ns);
             let mut open = match open.filter(|open| !is_due(open)) {
                 Some(open) => open,
-                None => self.connect().await?,
+                None => self.connect(patience).await?,
             };
             let version = open.served.get(&api.as_i16()).map(|served| api.versions().1.min(*served));
             let unserved = || PeerError::Unserved { address: self.address.clone(), api: api.name() };
@@ -133,34 +139,52 @@ impl Peer {
         }
     }
 
-    async fn connect(&self) -> Result<Open, PeerError> {
-        let mut why = "its name has no address".to_owned();
-        for address in resolve(&self.address).await.map_err(|why| self.unreachable(why))? {
-            let connected = match host().connect(address).await {
-                Ok(conn) => self.encrypted(conn).await,
-                Err(error) => Err(error),
-            };
-            let conn = match connected {
-                Ok(conn) => conn,
-                Err(error) => {
-                    why = error.to_string();
-                    continue;
-                }
-            };
-            let served = BTreeMap::new();
-            let mut open = Open { conn, served, correlation_id: 0, heard: BytesMut::new(), until_ns: None };
-            let request = ApiVersionsRequest {
-                client_software_name: "millstream".to_owned(),
-                client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
-                ..ApiVersionsRequest::default()
-            };
-            let body = self.exchange(&mut open, ApiKey::ApiVersions, API_VERSIONS, &request).await?;
-            let answer: ApiVersionsResponse = self.decode(&body, API_VERSIONS)?;
-            open.served = answer.api_keys.iter().map(|row| (row.api_key, row.max_version)).collect();
-            self.log_in(&mut open).await?;
-            return Ok(open);
+    async fn connect(&self, timeout: Duration) -> Result<Open, PeerError> {
+        let mut addresses = resolve(&self.address).await.map_err(|why| self.unreachable(why))?;
+        if addresses.len() > 1 {
+            // The timeout may not suffice for all of them: the next attempt must not try the same ones.
+            let first = host().random() as usize % addresses.len();
+            addresses.rotate_left(first);
         }
-        Err(self.unreachable(why))
+        let mut open = self.connect_to_any(&addresses, timeout).await?;
+        self.log_in(&mut open).await?;
+        Ok(open)
+    }
+
+    /// Each address gets a share of the timeout, so that one which drops packets does not hide the others.
+    async fn connect_to_any(&self, addresses: &[SocketAddr], timeout: Duration) -> Result<Open, PeerError> {
+        let Some((last, others)) = addresses.split_last() else {
+            return Err(self.unreachable("its name has no address".to_owned()));
+        };
+        let share = (timeout / addresses.len() as u32).max(CONNECT_TIMEOUT_MIN);
+        let mut failures = Vec::new();
+        for &address in others {
+            match within(share, self.connect_to(address)).await {
+                Some(Ok(open)) => return Ok(open),
+                Some(Err(PeerError::Unreachable { why, .. })) => failures.push(format!("{address}: {why}")),
+                Some(Err(error)) => failures.push(format!("{address}: {error}")),
+                None => failures.push(format!("{address}: timed out")),
+            }
+        }
+        self.connect_to(*last).await.map_err(|error| match error {
+            PeerError::Unreachable { why, .. } if !failures.is_empty() => {
+                self.unreachable(format!("{}; {last}: {why}", failures.join("; ")))
+            }
+            error => error,
+        })
+    }
+
+    async fn connect_to(&self, address: SocketAddr) -> Result<Open, PeerError> {
+        let unreachable = |error: io::Error| self.unreachable(error.to_string());
+        let conn = host().connect(address).await.map_err(unreachable)?;
+        let conn = self.encrypted(conn).await.map_err(unreachable)?;
+        let served = BTreeMap::new();
+        let mut open = Open { conn, served, correlation_id: 0, heard: BytesMut::new(), until_ns: None };
+        let request = api_versions_request();
+        let body = self.exchange(&mut open, ApiKey::ApiVersions, API_VERSIONS, &request).await?;
+        let answer: ApiVersionsResponse = self.decode(&body, API_VERSIONS)?;
+        open.served = answer.api_keys.iter().map(|row| (row.api_key, row.max_version)).collect();
+        Ok(open)
     }
 
     async fn encrypted(&self, conn: Rc<dyn Conn>) -> io::Result<Rc<dyn Conn>> {
@@ -238,6 +262,14 @@ impl Peer {
     }
 }
 
+pub(crate) fn api_versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest {
+        client_software_name: "millstream".to_owned(),
+        client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
+        ..ApiVersionsRequest::default()
+    }
+}
+
 /// The addresses of a name. Whoever knows it may take long to say.
 async fn resolve(address: &Address) -> Result<Vec<SocketAddr>, String> {
     if let Ok(ip) = address.host.parse() {
@@ -245,4 +277,45 @@ async fn resolve(address: &Address) -> Result<Vec<SocketAddr>, String> {
     }
     let asked = (address.host.clone(), address.port);
     aside(move || asked.to_socket_addrs().map(Iterator::collect).map_err(|error| error.to_string())).await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use reactor::{Kind, Listener, Pin, Plan};
+    use storage::disk::{Class, LocalFuture};
+
+    use super::*;
+
+    /// Responds to the first request of the first connection.
+    async fn respond(listener: Rc<dyn Listener>) {
+        let conn = host().adopt(listener.accept().await.unwrap()).unwrap();
+        conn.read(&mut BytesMut::with_capacity(1024)).await.unwrap();
+        let response = ApiVersionsResponse::default();
+        let frame = frame::response_frame(ApiKey::ApiVersions, API_VERSIONS, 1, &response).unwrap();
+        conn.write(&[frame]).await.unwrap();
+    }
+
+    #[test]
+    fn a_silent_address_does_not_hide_the_next_one() {
+        static IS_CONNECTED: AtomicBool = AtomicBool::new(false);
+        let main = || -> LocalFuture<'static, ()> {
+            Box::pin(async {
+                let listen = || host().listen("127.0.0.1:0".parse().unwrap(), 1).unwrap();
+                let (silent, responsive) = (listen(), listen());
+                let addresses = [silent.local(), responsive.local()];
+                host().spawn(Class::Append, Box::pin(respond(responsive)));
+                let name = Address { host: "127.0.0.1".to_owned(), port: addresses[0].port() };
+                let peer = Peer::new(name, "test", &Credentials::default());
+                let connecting = peer.connect_to_any(&addresses, Duration::from_secs(2));
+                let connected = within(Duration::from_secs(30), connecting).await;
+                IS_CONNECTED.store(matches!(connected, Some(Ok(_))), Ordering::Relaxed);
+            })
+        };
+        let plan = Plan { kind: Kind::Portable, pin: Pin::Off, ..Plan::new(1, Vec::new()) };
+        reactor::start(plan, Arc::new(main)).unwrap().join().unwrap();
+        assert!(IS_CONNECTED.load(Ordering::Relaxed));
+    }
 }

@@ -81,7 +81,7 @@ use budget::ReadBudget;
 use cleaning::Cleaning;
 use connections::Connections;
 use coordinators::Coordinators;
-use creation::Told;
+use creation::AutoCreation;
 use dealt::Dealt;
 use fetch_sessions::Sessions;
 use following::Following;
@@ -166,8 +166,7 @@ pub(crate) struct Shard {
     pub(crate) telemetry: RefCell<Telemetry>,
     moves: Moves,
     audit: Rc<Audit>,
-    /// Topics that clients ask for in vain.
-    uncreated: Told,
+    auto_creation: AutoCreation,
     /// When the catalogues were last written.
     pub(crate) checkpointed_ns: Cell<u64>,
     /// How often.
@@ -237,7 +236,7 @@ impl Shard {
             telemetry: RefCell::default(),
             moves: Moves::default(),
             audit: Rc::default(),
-            uncreated: Told::default(),
+            auto_creation: AutoCreation::default(),
             checkpointed_ns: Cell::new(host.now_ns()),
             checkpoints: Cell::new(0),
             noting: Mutex::default(),

@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use cluster::access::{Operation, Resource};
-use cluster::controller::{CreateTopics, invalid_topic_name, is_internal_topic};
+use cluster::controller::{invalid_topic_name, is_internal_topic};
 use cluster::groups::Groups;
 use cluster::metadata::{Image, NO_LEADER, Partition, Topic};
 use cluster::transactions::Transactions;
@@ -23,15 +23,14 @@ use protocol::messages::metadata_response::{
 };
 use protocol::messages::{Message, MetadataRequest, MetadataResponse};
 use protocol::primitives::EncodeError;
-use reactor::host;
-use storage::disk::Class;
 
 use super::{Caller, Header, Reply, Request};
 use crate::config::groups::OFFSETS_TOPIC;
 use crate::config::transactions::TRANSACTIONS_TOPIC;
 use crate::shard::access::Rights;
+use crate::shard::coordinators::Coordinated;
 use crate::shard::core_nodes::CoreNodes;
-use crate::shard::quotas::Mutator;
+use crate::shard::creation::{Creator, default_topic};
 use crate::shard::whole_metadata::Asked;
 use crate::shard::{PartitionId, Shard};
 
@@ -63,7 +62,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Metada
     drop(image);
     if creates {
         let create = creatable(rights, missing, &mut answer.topics);
-        auto_create(shard, create, shard.mutator(caller, &request.client_id, true));
+        auto_create(shard, caller, &request.client_id, create);
     }
     header.reply(&answer)
 }
@@ -311,22 +310,27 @@ fn described(image: &Image, caller: &Caller, partition: &Partition) -> MetadataR
 
 /// In the background, as Kafka: the client asks again. One command for all, and not for more than a little:
 /// what is left is created when it is asked for again.
-fn auto_create(shard: &Rc<Shard>, mut names: Vec<String>, mutator: Option<Mutator>) {
-    let partitions = usize::try_from(shard.config.num_partitions).unwrap_or(1).max(1);
+fn auto_create(shard: &Rc<Shard>, caller: &Caller, client_id: &[u8], mut names: Vec<String>) {
+    let config = &shard.config;
+    let partitions = usize::try_from(config.num_partitions).unwrap_or(1).max(1);
     names.truncate((CREATED_PARTITIONS_MAX / partitions).max(1));
     for internal in names.extract_if(.., |name| is_internal_topic(name)) {
-        match &*internal {
-            OFFSETS_TOPIC => host().spawn(Class::Append, shard.create_topic_of::<Groups>()),
-            TRANSACTIONS_TOPIC => host().spawn(Class::Append, shard.create_topic_of::<Transactions>()),
-            _ => shard.tell_uncreated(&internal, "what it is for is not supported yet"),
-        }
+        let topic = match &*internal {
+            OFFSETS_TOPIC => Groups::topic(config),
+            TRANSACTIONS_TOPIC => Transactions::topic(config),
+            _ => {
+                shard.tell_uncreated(&internal, "what it is for is not supported yet");
+                continue;
+            }
+        };
+        shard.create_for_client(vec![topic.clone()], Creator { caller, client_id, mutator: None });
     }
     if names.is_empty() {
         return;
     }
-    let ids = super::random_ids(names.len());
-    let command = CreateTopics::with_defaults(names, ids, host().random());
-    host().spawn(Class::Append, shard.create_in_passing(command, mutator));
+    let topics = names.into_iter().map(|name| default_topic(config, name)).collect();
+    let mutator = shard.mutator(caller, client_id, true);
+    shard.create_for_client(topics, Creator { caller, client_id, mutator });
 }
 
 /// Partitions that one request may have created by asking for topics that do not exist.

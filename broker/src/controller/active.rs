@@ -9,6 +9,7 @@ use protocol::messages::Message;
 use reactor::host;
 
 use crate::config::membership::Address;
+use crate::patience::before;
 use crate::peer::{Credentials, Peer, PeerError};
 
 /// What this node knows of the quorum. The observer of the metadata log finds it out; who else has something to ask goes by it.
@@ -106,16 +107,19 @@ impl ControllerChannel {
         Self { active, client_id: client_id.into(), peer: None }
     }
 
-    /// One attempt. It may be another controller's turn by the time that it is answered: the answer says so.
+    /// One attempt; `timeout` includes the wait for a controller to be elected or found. It may have lost its
+    /// leadership by the time it gets the request: its response says so.
     pub(crate) async fn ask<Q: Message, A: Message>(
         &mut self,
         request: &Q,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<A, PeerError> {
-        let address = self.active.address().await;
+        let deadline_ns = host().now_ns() + timeout.as_nanos() as u64;
+        let address = before(deadline_ns, self.active.address()).await.ok_or(PeerError::NoController)?;
+        let left = Duration::from_nanos(deadline_ns.saturating_sub(host().now_ns()));
         let peer = self.peer.take().filter(|peer| *peer.address() == address);
         let mut peer = peer.unwrap_or_else(|| Peer::new(address, &*self.client_id, &self.active.credentials));
-        let answer = peer.ask(request, patience).await?;
+        let answer = peer.ask(request, left).await?;
         self.peer = Some(peer);
         Ok(answer)
     }

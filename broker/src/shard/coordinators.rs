@@ -7,11 +7,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::controller::CreateTopics;
 use cluster::machine::Machine;
 use protocol::error_code::ErrorCode;
-use protocol::ids::Uuid;
-use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::partitioner::partition_of_coordinator;
 use reactor::host;
@@ -21,9 +18,6 @@ use super::{PartitionId, Shard};
 use crate::config::Config;
 use crate::coordinator::{Answered, Coordinator, Question};
 use crate::log_limit::LogLimit;
-
-/// How long the creation of an internal topic may take, in the controller's eyes.
-const CREATE_TIMEOUT_MS: i32 = 5_000;
 
 /// A machine that clients find by a name: of a group, or a transactional id.
 pub(crate) trait Coordinated: Machine<Reply: Send + 'static> + 'static {
@@ -139,14 +133,7 @@ impl Shard {
 
     /// Creates the topic that keeps what they know, as Kafka does when somebody first asks for a coordinator.
     pub(crate) fn create_topic_of<M: Coordinated>(self: &Rc<Self>) -> LocalFuture<'static, ()> {
-        let topic_id = Uuid::from_random(Uuid::from_u64_pair(host().random(), host().random()).0);
-        let request = CreateTopicsRequest {
-            topics: vec![M::topic(&self.config).clone()],
-            timeout_ms: CREATE_TIMEOUT_MS,
-            ..CreateTopicsRequest::default()
-        };
-        let command = CreateTopics { request, topic_ids: vec![topic_id], random: host().random() };
-        self.create_in_passing(command, None)
+        self.create_internal(M::topic(&self.config))
     }
 
     /// A coordinator of this core, made when first asked for.

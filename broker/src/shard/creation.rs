@@ -2,21 +2,50 @@
 //! created, hence the log does.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use cluster::controller::{Command, CreateTopics, Reply};
+use cluster::controller::{Command, CreateTopics, Reply, is_internal_topic};
 use protocol::error_code::ErrorCode;
+use protocol::ids::Uuid;
+use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::CreatableTopicResult;
+use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use reactor::host;
-use storage::disk::LocalFuture;
+use storage::disk::{Class, LocalFuture};
+use tokio::sync::Semaphore;
 
 use super::Shard;
+use super::connections::Caller;
 use super::quotas::Mutator;
+use crate::config::Config;
+
+/// Clients ask again, so a request that could not be sent by then is dropped.
+const TIMEOUT_MS: i32 = 5_000;
+/// Topics that clients may have in creation at once on one core.
+const PENDING_MAX: usize = 1024;
+
+/// One core's automatic topic creations.
+#[derive(Default)]
+pub(crate) struct AutoCreation {
+    /// The topics being created. Each semaphore has no permits, and is closed when its request has ended.
+    pending: RefCell<BTreeMap<String, Rc<Semaphore>>>,
+    told: Told,
+}
+
+/// A client that uses topics which do not exist, and may create them.
+pub(crate) struct Creator<'a> {
+    pub(crate) caller: &'a Caller,
+    pub(crate) client_id: &'a [u8],
+    /// Its quota on a single node. A cluster's controller applies its own.
+    pub(crate) mutator: Option<Mutator>,
+}
+
+type Response = LocalFuture<'static, Result<CreateTopicsResponse, String>>;
 
 /// What was told of late: clients ask again many times a second.
 #[derive(Default)]
-pub(crate) struct Told(RefCell<(u64, BTreeSet<String>)>);
+struct Told(RefCell<(u64, BTreeSet<String>)>);
 
 /// How long nothing is told twice, and how much at all.
 const TOLD_FOR_NS: u64 = 60_000_000_000;
@@ -34,22 +63,90 @@ impl Told {
     }
 }
 
+/// A topic as it is created on first use. Kafka: what the broker's own configuration sets counts, and the controller's
+/// defaults only for the rest. A single node is its own controller.
+pub(crate) fn default_topic(config: &Config, name: String) -> CreatableTopic {
+    let configured = |setting| {
+        let given = config.values.given(setting).filter(|_| config.membership.is_some());
+        given.and_then(|it| it.text.trim().parse::<i32>().ok()).unwrap_or(-1)
+    };
+    CreatableTopic {
+        name,
+        num_partitions: configured("num.partitions"),
+        replication_factor: i16::try_from(configured("default.replication.factor")).unwrap_or(i16::MAX),
+        ..CreatableTopic::default()
+    }
+}
+
+fn creation_request(topics: Vec<CreatableTopic>) -> CreateTopicsRequest {
+    CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..CreateTopicsRequest::default() }
+}
+
 impl Shard {
-    /// Ready when the topics are there, or cannot be.
-    pub(crate) fn create_in_passing(
-        self: &Rc<Self>,
-        command: CreateTopics,
-        mutator: Option<Mutator>,
-    ) -> LocalFuture<'static, ()> {
-        let shard = self.clone();
+    /// Begins to create those topics that are not being created already. Kafka: the controller gets the request in the
+    /// client's name, so the broker needs no right to create them.
+    pub(crate) fn create_for_client(self: &Rc<Self>, mut topics: Vec<CreatableTopic>, creator: Creator<'_>) {
+        {
+            let pending = self.auto_creation.pending.borrow();
+            topics.retain(|topic| !pending.contains_key(&topic.name));
+            topics.truncate(PENDING_MAX.saturating_sub(pending.len()));
+        }
+        if topics.is_empty() {
+            return;
+        }
+        let names = topics.iter().map(|topic| topic.name.clone()).collect();
+        let request = creation_request(topics);
+        let response: Response = if self.config.membership.is_some() {
+            let forwarded = self.forward_creation(&request, creator.caller, creator.client_id);
+            Box::pin(async move { forwarded.await.map_err(|code| code.to_string()) })
+        } else {
+            self.decide_creation(request, creator.mutator)
+        };
+        self.track_creation(names, response);
+    }
+
+    /// Creates an internal topic in the broker's own name. Ready when the controller has responded, or the request
+    /// has failed.
+    pub(super) fn create_internal(self: &Rc<Self>, topic: &CreatableTopic) -> LocalFuture<'static, ()> {
+        let pending = self.auto_creation.pending.borrow().get(&topic.name).cloned();
+        let ended = pending.unwrap_or_else(|| {
+            let response = self.decide_creation(creation_request(vec![topic.clone()]), None);
+            self.track_creation(vec![topic.name.clone()], response)
+        });
+        Box::pin(async move { _ = ended.acquire().await })
+    }
+
+    fn decide_creation(self: &Rc<Self>, request: CreateTopicsRequest, mutator: Option<Mutator>) -> Response {
+        let random_id = |_| Uuid::from_random(Uuid::from_u64_pair(host().random(), host().random()).0);
+        let topic_ids = request.topics.iter().map(random_id).collect();
+        let command = CreateTopics { request, topic_ids, random: host().random() };
         let deciding = self.decide_within(Command::CreateTopics(command), mutator);
         Box::pin(async move {
-            match deciding.await {
-                Ok(Reply::CreateTopics(answer)) => answer.topics.iter().for_each(|it| shard.tell_refused(it)),
-                Ok(other) => unreachable!("topics were to be created, the answer is {other:?}"),
-                Err(error) => tracing::error!(%error, "topics cannot be created"),
+            match deciding.await.map_err(|error| error.to_string())? {
+                Reply::CreateTopics(response) => Ok(response),
+                other => unreachable!("topics were to be created, the answer is {other:?}"),
             }
         })
+    }
+
+    /// The topics are pending until the response is there.
+    fn track_creation(self: &Rc<Self>, names: Vec<String>, response: Response) -> Rc<Semaphore> {
+        let ended = Rc::new(Semaphore::new(0));
+        let entries = names.iter().map(|name| (name.clone(), ended.clone()));
+        self.auto_creation.pending.borrow_mut().extend(entries);
+        let (shard, ending) = (self.clone(), ended.clone());
+        let tracking = async move {
+            match response.await {
+                Ok(response) => response.topics.iter().for_each(|topic| shard.tell_refused(topic)),
+                Err(why) => shard.tell_uncreated(&names[0], &why),
+            }
+            for name in &names {
+                shard.auto_creation.pending.borrow_mut().remove(name);
+            }
+            ending.close();
+        };
+        host().spawn(Class::Append, Box::pin(tracking));
+        ended
     }
 
     fn tell_refused(&self, topic: &CreatableTopicResult) {
@@ -58,12 +155,15 @@ impl Shard {
         if code.is_none() || code == ErrorCode::TOPIC_ALREADY_EXISTS {
             return;
         }
-        let why = topic.error_message.clone().unwrap_or_else(|| code.name().to_owned());
+        let mut why = topic.error_message.clone().unwrap_or_else(|| code.name().to_owned());
+        if code == ErrorCode::TOPIC_AUTHORIZATION_FAILED && is_internal_topic(&topic.name) {
+            why.push_str(" Allow this broker CREATE on the topic.");
+        }
         self.tell_uncreated(&topic.name, &why);
     }
 
     pub(crate) fn tell_uncreated(&self, topic: &str, why: &str) {
-        if self.uncreated.is_news(topic) {
+        if self.auto_creation.told.is_news(topic) {
             tracing::warn!(topic, "a client asks for a topic that cannot be created: {why}");
         }
     }

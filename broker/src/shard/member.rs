@@ -13,7 +13,6 @@ use protocol::messages::{
 };
 use reactor::host;
 use storage::disk::Class;
-use tokio::sync::Mutex;
 
 use super::Shard;
 use crate::config::membership::Membership;
@@ -25,8 +24,11 @@ use crate::promise::{Promise, promise};
 pub(crate) mod alter_partition;
 mod decide;
 pub(crate) mod forward;
+mod requests;
 
 use alter_partition::Proposals;
+use forward::Forwarder;
+use requests::RequestQueue;
 
 pub(crate) struct Member {
     node_id: i32,
@@ -42,8 +44,8 @@ pub(crate) struct Member {
     /// Ends the pause before the next heartbeat.
     pause: RefCell<Option<Promise<()>>>,
     /// For what this broker decides nothing about.
-    asking: Mutex<ControllerChannel>,
-    forwarding: Mutex<ControllerChannel>,
+    asking: RequestQueue,
+    forwarding: Forwarder,
     proposals: Proposals,
 }
 
@@ -65,8 +67,7 @@ const TAKEN_RETRY: Duration = Duration::from_millis(500);
 
 impl Member {
     pub(crate) fn new(node_id: i32, rules: Membership, observer: Rc<Observer>) -> Rc<Self> {
-        let channel =
-            |client_id: String| Mutex::new(ControllerChannel::new(observer.active().clone(), client_id));
+        let channel = || ControllerChannel::new(observer.active().clone(), node_id.to_string());
         Rc::new(Self {
             node_id,
             rules,
@@ -75,8 +76,8 @@ impl Member {
             heard: RefCell::new(BrokerHeartbeatResponse { is_fenced: true, ..Default::default() }),
             offline_dirs: RefCell::default(),
             pause: RefCell::default(),
-            asking: channel(node_id.to_string()),
-            forwarding: channel(node_id.to_string()),
+            asking: RequestQueue::new(channel()),
+            forwarding: Forwarder::new(channel()),
             proposals: Proposals::default(),
             observer,
         })
@@ -88,10 +89,10 @@ impl Member {
         request: BrokerRegistrationRequest,
     ) -> Result<(), ControllerError> {
         let deadline_ns = host().now_ns() + self.rules.registration_timeout_ms * 1_000_000;
+        let mut channel = ControllerChannel::new(self.observer.active().clone(), self.node_id.to_string());
         let mut told = false;
         let broker_epoch = loop {
-            let answered: Result<BrokerRegistrationResponse, _> =
-                self.asking.lock().await.ask(&request, PATIENCE).await;
+            let answered: Result<BrokerRegistrationResponse, _> = channel.ask(&request, PATIENCE).await;
             let (error, why) = match answered {
                 Ok(answer) if answer.error_code == 0 => break answer.broker_epoch,
                 Ok(answer) => (ErrorCode(answer.error_code), ErrorCode(answer.error_code).name().to_owned()),
@@ -259,9 +260,10 @@ impl Shard {
     }
 
     /// This broker has registered.
-    pub(crate) fn take_membership(&self, member: Rc<Member>) {
+    pub(crate) fn take_membership(self: &Rc<Self>, member: Rc<Member>) {
         *self.member.borrow_mut() = Some(member);
         self.is_in_office.set(true);
+        self.allocate_producer_ids();
     }
 
     /// Core 0 of a member.

@@ -1,62 +1,118 @@
-//! Producer ids: the controller gives out blocks, each core its ids one by one from its own.
+//! Producer ids: the controller gives out blocks, and core 0 hands out the ids for the whole broker. A member of a
+//! cluster keeps a block in stock, so that new producers can start while no controller is reachable.
 
 use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
-use cluster::controller::{AllocateProducerIds, Command, Reply};
+use cluster::controller::{AllocateProducerIds, Command, PRODUCER_IDS_PER_BLOCK, Refused, Reply};
+use protocol::error_code::ErrorCode;
 use reactor::host;
 use storage::disk::Class;
 
 use super::Shard;
 use crate::controller::ControllerError;
+use crate::log_limit::LogLimit;
+use crate::patience::before;
 use crate::promise::{Promise, promise};
 
-/// One core's block; empty at first.
+/// How long a producer waits for a block from another node before it is told to try again.
+const WAIT_NS: u64 = 500_000_000;
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+
+/// Used on core 0 only.
 #[derive(Default)]
 pub(crate) struct ProducerIds {
-    block: RefCell<Range<i64>>,
-    asking: Cell<bool>,
+    blocks: RefCell<VecDeque<Range<i64>>>,
+    is_allocating: Cell<bool>,
     waiting: RefCell<Vec<Promise<Result<(), ControllerError>>>>,
+    warnings: LogLimit,
+}
+
+impl ProducerIds {
+    fn take(&self) -> Option<i64> {
+        let mut blocks = self.blocks.borrow_mut();
+        blocks.retain(|block| !block.is_empty());
+        blocks.front_mut()?.next()
+    }
+
+    fn in_stock(&self) -> i64 {
+        self.blocks.borrow().iter().map(|block| block.end - block.start).sum()
+    }
+
+    /// Takes the outcome of an allocation, and wakes the producers that wait for it.
+    fn allocated(&self, block: Result<Range<i64>, ControllerError>) {
+        let outcome = block.map(|block| self.blocks.borrow_mut().push_back(block));
+        if let Err(error) = &outcome
+            && let Some(suppressed) = self.warnings.admit(host().now_ns())
+        {
+            let in_stock = self.in_stock();
+            tracing::warn!(%error, in_stock, suppressed, "failed to allocate a block of producer ids");
+        }
+        for waiting in self.waiting.take() {
+            waiting.fulfil(outcome.clone());
+        }
+    }
 }
 
 impl Shard {
-    fn asking_broker(&self) -> AllocateProducerIds {
-        let broker_id = self.config.node_id;
-        let broker_epoch = self.image.borrow().brokers.get(&broker_id).map_or(-1, |broker| broker.epoch);
-        AllocateProducerIds { broker_id, broker_epoch }
+    /// An id that no producer has had. Callable on any core.
+    pub(crate) async fn next_producer_id(self: &Rc<Self>) -> Result<i64, ControllerError> {
+        self.on(0, |shard| Box::pin(shard.clone().take_producer_id())).await
     }
 
-    /// An id that no producer has had.
-    pub(crate) async fn next_producer_id(self: &Rc<Self>) -> Result<i64, ControllerError> {
+    async fn take_producer_id(self: Rc<Self>) -> Result<i64, ControllerError> {
+        let (ids, is_member) = (&self.producer_ids, self.config.membership.is_some());
+        let deadline_ns = host().now_ns() + WAIT_NS;
         loop {
-            if let Some(id) = self.producer_ids.block.borrow_mut().next() {
+            let id = ids.take();
+            if id.is_none() || (is_member && ids.in_stock() < PRODUCER_IDS_PER_BLOCK) {
+                self.allocate_producer_ids();
+            }
+            if let Some(id) = id {
                 return Ok(id);
             }
-            let (promise, promised) = promise();
-            self.producer_ids.waiting.borrow_mut().push(promise);
-            if !self.producer_ids.asking.replace(true) {
-                // A task of its own: the client that asked first may go away.
-                let shard = self.clone();
-                host().spawn(Class::Append, Box::pin(async move { shard.ask_for_ids().await }));
-            }
-            promised.await?;
+            let (promise, allocated) = promise();
+            ids.waiting.borrow_mut().push(promise);
+            let outcome =
+                if is_member { before(deadline_ns, allocated).await } else { Some(allocated.await) };
+            outcome.ok_or_else(|| Refused {
+                code: ErrorCode::REQUEST_TIMED_OUT,
+                message: Some("no producer id is in stock, and the controller has sent none".to_owned()),
+            })??;
         }
     }
 
-    async fn ask_for_ids(self: Rc<Self>) {
-        let given = self.decide(Command::AllocateProducerIds(self.asking_broker())).await;
-        let outcome = given.and_then(|reply| match reply {
-            Reply::AllocateProducerIds(Ok(block)) => {
-                *self.producer_ids.block.borrow_mut() = block;
-                Ok(())
+    /// Core 0: requests a block, unless that is in progress. A member keeps trying until it has one.
+    pub(super) fn allocate_producer_ids(self: &Rc<Self>) {
+        if self.producer_ids.is_allocating.replace(true) {
+            return;
+        }
+        let shard = self.clone();
+        // A task of its own: the client that asked first may go away.
+        let allocating = async move {
+            loop {
+                let block = shard.request_block().await;
+                let is_retried = block.is_err() && shard.config.membership.is_some() && !shard.is_closing();
+                shard.producer_ids.is_allocating.set(is_retried);
+                shard.producer_ids.allocated(block);
+                if !is_retried {
+                    return;
+                }
+                host().sleep(RETRY_BACKOFF).await;
             }
-            Reply::AllocateProducerIds(Err(refused)) => Err(refused.into()),
+        };
+        host().spawn(Class::Append, Box::pin(allocating));
+    }
+
+    async fn request_block(self: &Rc<Self>) -> Result<Range<i64>, ControllerError> {
+        let command =
+            AllocateProducerIds { broker_id: self.config.node_id, broker_epoch: self.broker_epoch() };
+        match self.decide(Command::AllocateProducerIds(command)).await? {
+            Reply::AllocateProducerIds(block) => Ok(block?),
             other => unreachable!("ids were asked for, the answer is {other:?}"),
-        });
-        self.producer_ids.asking.set(false);
-        for waiting in self.producer_ids.waiting.take() {
-            waiting.fulfil(outcome.clone());
         }
     }
 }

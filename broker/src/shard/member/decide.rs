@@ -1,43 +1,38 @@
-//! What this broker itself asks the cluster's controller for. What clients ask for is forwarded whole.
+//! What this broker asks the cluster's controller for in its own name. What clients ask for is forwarded.
+
+use std::time::Duration;
 
 use cluster::controller::{AllocateProducerIds, Command, CreateTopics, Refused, Reply};
+use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{
-    AllocateProducerIdsRequest, AllocateProducerIdsResponse, AssignReplicasToDirsResponse,
-    CreateTopicsResponse, Message,
+    AllocateProducerIdsRequest, AllocateProducerIdsResponse, AssignReplicasToDirsRequest,
+    AssignReplicasToDirsResponse, CreateTopicsResponse, Message,
 };
 use reactor::host;
 
-use super::{Member, PATIENCE, RETRY};
+use super::Member;
 use crate::controller::ControllerError;
 
-/// How often a request is sent that the active controller has not answered.
-const ATTEMPTS: usize = 50;
+/// For requests whose callers try again.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Long enough for an election: a start, or a move between directories, fails with the request.
+const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Member {
     /// As the controller of a single node decides.
     pub(in crate::shard) async fn decide(&self, command: Command) -> Result<Reply, ControllerError> {
         match command {
             Command::CreateTopics(CreateTopics { request, .. }) => {
-                let is_heard = |answer: &CreateTopicsResponse| {
-                    answer.topics.iter().all(|topic| topic.error_code != ErrorCode::NOT_CONTROLLER.0)
+                let is_not_controller = |response: &CreateTopicsResponse| {
+                    response.topics.iter().any(|topic| topic.error_code == ErrorCode::NOT_CONTROLLER.0)
                 };
-                Ok(Reply::CreateTopics(self.ask(&request, is_heard).await?))
+                Ok(Reply::CreateTopics(self.send_own(&request, SHORT_TIMEOUT, is_not_controller).await?))
             }
             Command::AllocateProducerIds(AllocateProducerIds { broker_id, .. }) => {
-                let request = AllocateProducerIdsRequest { broker_id, broker_epoch: self.broker_epoch.get() };
-                let is_heard = |answer: &AllocateProducerIdsResponse| is_heard(answer.error_code);
-                let answer = self.ask(&request, is_heard).await?;
-                let (first, count) = (answer.producer_id_start, i64::from(answer.producer_id_len));
-                Ok(Reply::AllocateProducerIds(match ErrorCode(answer.error_code) {
-                    ErrorCode::NONE => Ok(first..first + count),
-                    code => Err(Refused { code, message: None }),
-                }))
+                self.allocate_producer_ids(broker_id).await
             }
-            Command::AssignReplicasToDirs(request) => {
-                let is_heard = |answer: &AssignReplicasToDirsResponse| is_heard(answer.error_code);
-                Ok(Reply::AssignReplicasToDirs(self.ask(&request, is_heard).await?))
-            }
+            Command::AssignReplicasToDirs(request) => self.assign_replicas_to_dirs(&request).await,
             Command::TakeDirsOffline(lost) => {
                 self.lose_dirs(&lost.log_dirs);
                 Ok(Reply::TakeDirsOffline(Ok(())))
@@ -48,25 +43,45 @@ impl Member {
         }
     }
 
-    /// Asks until whoever is the active controller has answered.
-    async fn ask<Q: Message, A: Message>(
+    async fn allocate_producer_ids(&self, broker_id: i32) -> Result<Reply, ControllerError> {
+        let request = AllocateProducerIdsRequest { broker_id, broker_epoch: self.broker_epoch.get() };
+        let is_not_controller =
+            |it: &AllocateProducerIdsResponse| it.error_code == ErrorCode::NOT_CONTROLLER.0;
+        let response = self.send_own(&request, SHORT_TIMEOUT, is_not_controller).await?;
+        let (first, count) = (response.producer_id_start, i64::from(response.producer_id_len));
+        Ok(Reply::AllocateProducerIds(match ErrorCode(response.error_code) {
+            ErrorCode::NONE => Ok(first..first + count),
+            code => {
+                self.asking.report(ApiKey::AllocateProducerIds, &code);
+                Err(Refused { code, message: None })
+            }
+        }))
+    }
+
+    async fn assign_replicas_to_dirs(
+        &self,
+        request: &AssignReplicasToDirsRequest,
+    ) -> Result<Reply, ControllerError> {
+        let is_not_controller =
+            |it: &AssignReplicasToDirsResponse| it.error_code == ErrorCode::NOT_CONTROLLER.0;
+        let response = self.send_own(request, ASSIGNMENT_TIMEOUT, is_not_controller).await?;
+        let code = ErrorCode(response.error_code);
+        // UNSUPPORTED_VERSION: the metadata version has no directories, which is no failure.
+        if code.is_err() && code != ErrorCode::UNSUPPORTED_VERSION {
+            self.asking.report(ApiKey::AssignReplicasToDirs, &code);
+        }
+        Ok(Reply::AssignReplicasToDirs(response))
+    }
+
+    async fn send_own<Q: Message, A: Message>(
         &self,
         request: &Q,
-        is_heard: impl Fn(&A) -> bool,
-    ) -> Result<A, ControllerError> {
-        let mut last = None;
-        for _ in 0..ATTEMPTS {
-            match self.asking.lock().await.ask::<Q, A>(request, PATIENCE).await {
-                Ok(answer) if is_heard(&answer) => return Ok(answer),
-                Ok(_) => {}
-                Err(error) => last = Some(error),
-            }
-            host().sleep(RETRY).await;
-        }
-        Err(last.map_or(ControllerError::Closed, ControllerError::Unheard))
+        timeout: Duration,
+        is_not_controller: impl Fn(&A) -> bool,
+    ) -> Result<A, Refused> {
+        let deadline_ns = host().now_ns() + timeout.as_nanos() as u64;
+        let api = Q::KEY.and_then(ApiKey::from_i16).expect("only requests are sent");
+        let response = self.asking.send(api, request, deadline_ns, is_not_controller).await;
+        response.map_err(|code| Refused { code, message: Some("no controller responded in time".to_owned()) })
     }
-}
-
-fn is_heard(error_code: i16) -> bool {
-    error_code != ErrorCode::NOT_CONTROLLER.0
 }

@@ -1,27 +1,42 @@
 //! Envelope: a client's request that only the controller can answer goes there whole, and its answer comes back whole.
 
+use std::borrow::Cow;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::future::{Future, poll_fn, ready};
 use std::net::IpAddr;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use cluster::controller::{AlterConfigs, Outcomes, Refused};
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
+use protocol::frame::{LENGTH_BYTES, RequestHead, decode_response_head};
 use protocol::messages::{
-    AlterConfigsRequest, AlterConfigsResponse, DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse,
-    IncrementalAlterConfigsRequest, Message,
+    AlterConfigsRequest, AlterConfigsResponse, CreateTopicsRequest, CreateTopicsResponse,
+    DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse, IncrementalAlterConfigsRequest, Message,
 };
-use protocol::primitives::{Reader, Writer};
+use protocol::primitives::Reader;
 use reactor::host;
 use storage::disk::LocalFuture;
 
-use super::{Member, PATIENCE, RETRY};
+use super::requests::RequestQueue;
+use crate::controller::active::ControllerChannel;
+use crate::patience::within;
+use crate::promise::{Promise, begun, promise};
 use crate::shard::Shard;
 use crate::shard::connections::{Caller, Identity};
 
-/// As long as a client waits for an answer, by Kafka's defaults.
-const GIVEN_UP_AFTER_NS: u64 = 30_000_000_000;
+/// As long as a client waits for a response, by Kafka's defaults.
+pub(crate) const FORWARD_TIMEOUT_MAX: Duration = Duration::from_secs(30);
+/// A working controller gets this long even if the client allows less, or has closed its connection: some clients do
+/// not wait for the response.
+const FORWARD_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// How often a waiting request checks that its client is still connected.
+const CLIENT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What only members of a cluster serve: a single node has no quorum to change.
 pub(crate) const OF_MEMBERS_ONLY: [ApiKey; 2] = [ApiKey::AddRaftVoter, ApiKey::RemoveRaftVoter];
@@ -51,18 +66,49 @@ pub(crate) fn is_for_controller(key: ApiKey) -> bool {
 }
 
 impl Shard {
-    /// A request's whole frame, header and all, as it came from a client; its answer in the same form. None: no controller was heard in
-    /// time. Callable on any core.
+    /// Sends a client's request, header included, to the controller; the response has the same form. The request is
+    /// withdrawn when the timeout passes or the client disconnects. Callable on any core.
     pub(crate) fn forward(
         self: &Rc<Self>,
+        api: ApiKey,
         request: Bytes,
         caller: &Caller,
-    ) -> LocalFuture<'static, Option<Bytes>> {
-        let (identity, from) = (caller.identity.borrow().clone(), caller.peer.ip());
-        self.on(0, move |shard| {
-            let member = shard.member();
-            Box::pin(async move { member?.forward(request, identity, from).await })
-        })
+        timeout: Duration,
+    ) -> LocalFuture<'static, Result<Bytes, ErrorCode>> {
+        let ticket = host().random();
+        let mut response = self.enqueue(ticket, api, envelope(request, caller), timeout);
+        let (shard, connection) = (self.clone(), caller.left_waiting.clone());
+        // A task of its own: the connection polls only its oldest reply, and drops them all when it ends.
+        Box::pin(begun(async move {
+            let mut interval = FORWARD_TIMEOUT_MIN;
+            loop {
+                if let Some(response) = within(interval, &mut response).await {
+                    return response;
+                }
+                if connection.client_has_gone() {
+                    shard.withdraw(ticket).await;
+                    return response.await;
+                }
+                interval = CLIENT_CHECK_INTERVAL;
+            }
+        }))
+    }
+
+    /// Has the controller create topics in the caller's name. The caller does not wait for it, so it may disconnect.
+    pub(in crate::shard) fn forward_creation(
+        self: &Rc<Self>,
+        request: &CreateTopicsRequest,
+        caller: &Caller,
+        client_id: &[u8],
+    ) -> LocalFuture<'static, Result<CreateTopicsResponse, ErrorCode>> {
+        let (api, version) = (ApiKey::CreateTopics, CREATE_TOPICS_VERSION);
+        // The controller's quotas go by the client id.
+        let Some(frame) = framed(api, version, String::from_utf8_lossy(client_id), request) else {
+            return Box::pin(ready(Err(ErrorCode::INVALID_REQUEST)));
+        };
+        let timeout = Duration::from_millis(request.timeout_ms.unsigned_abs().into());
+        let response = self.enqueue(host().random(), api, envelope(frame, caller), timeout);
+        Box::pin(async move { decoded(api, version, &response.await?) })
     }
 
     /// Has the controller change settings in the caller's name. No resource comes twice; each has its outcome, in their order.
@@ -73,90 +119,149 @@ impl Shard {
     ) -> LocalFuture<'static, Outcomes> {
         let asked: Vec<(i8, String)> =
             command.resources.iter().map(|it| (it.kind, it.name.clone())).collect();
-        let request = match command.resources.first().map(|it| it.replaces_all) {
-            None => return Box::pin(std::future::ready(Vec::new())),
+        let (api, request) = match command.resources.first().map(|it| it.replaces_all) {
+            None => return Box::pin(ready(Vec::new())),
             Some(true) => {
-                framed(ApiKey::AlterConfigs, ALTER_CONFIGS_VERSION, &AlterConfigsRequest::from(command))
+                let (api, request) = (ApiKey::AlterConfigs, AlterConfigsRequest::from(command));
+                (api, framed(api, ALTER_CONFIGS_VERSION, Cow::from(""), &request))
             }
-            Some(false) => framed(
-                ApiKey::IncrementalAlterConfigs,
-                INCREMENTAL_VERSION,
-                &IncrementalAlterConfigsRequest::from(command),
-            ),
+            Some(false) => {
+                let (api, request) =
+                    (ApiKey::IncrementalAlterConfigs, IncrementalAlterConfigsRequest::from(command));
+                (api, framed(api, INCREMENTAL_VERSION, Cow::from(""), &request))
+            }
         };
+        let refused = |code| Err(Refused { code, message: None });
         let Some(request) = request else {
-            let refused = Refused { code: ErrorCode::INVALID_REQUEST, message: None };
-            return Box::pin(std::future::ready(vec![Err(refused); asked.len()]));
+            return Box::pin(ready(vec![refused(ErrorCode::INVALID_REQUEST); asked.len()]));
         };
-        let answering = self.forward(request, caller);
+        let response = self.forward(api, request, caller, FORWARD_TIMEOUT_MAX);
         Box::pin(async move {
-            let mut told = answering.await.and_then(|answer| outcomes_in(&answer)).unwrap_or_default();
-            let unheard = Refused { code: ErrorCode::REQUEST_TIMED_OUT, message: None };
-            asked
-                .iter()
-                .map(|resource| told.remove(resource).unwrap_or_else(|| Err(unheard.clone())))
-                .collect()
+            let mut outcomes = match response.await.and_then(|response| outcomes_in(&response)) {
+                Ok(outcomes) => outcomes,
+                Err(code) => return vec![refused(code); asked.len()],
+            };
+            let missing = || refused(ErrorCode::UNKNOWN_SERVER_ERROR);
+            asked.iter().map(|resource| outcomes.remove(resource).unwrap_or_else(missing)).collect()
+        })
+    }
+
+    fn enqueue(
+        self: &Rc<Self>,
+        ticket: u64,
+        api: ApiKey,
+        envelope: EnvelopeRequest,
+        timeout: Duration,
+    ) -> LocalFuture<'static, Result<Bytes, ErrorCode>> {
+        let timeout = timeout.clamp(FORWARD_TIMEOUT_MIN, FORWARD_TIMEOUT_MAX);
+        let deadline_ns = host().now_ns() + timeout.as_nanos() as u64;
+        self.on(0, move |shard| {
+            let member = shard.member();
+            Box::pin(async move {
+                let member = member.ok_or(ErrorCode::REQUEST_TIMED_OUT)?;
+                member.forwarding.send(ticket, api, &envelope, deadline_ns).await
+            })
+        })
+    }
+
+    fn withdraw(self: &Rc<Self>, ticket: u64) -> LocalFuture<'static, ()> {
+        self.on(0, move |shard| {
+            if let Some(member) = shard.member() {
+                member.forwarding.withdraw(ticket);
+            }
+            Box::pin(ready(()))
         })
     }
 }
 
+/// Clients' requests on their way to the controller. On core 0.
+pub(super) struct Forwarder {
+    queue: RequestQueue,
+    /// Ends a request's wait, by its ticket.
+    withdrawals: RefCell<BTreeMap<u64, Promise<()>>>,
+}
+
+impl Forwarder {
+    pub(super) fn new(channel: ControllerChannel) -> Self {
+        Self { queue: RequestQueue::new(channel), withdrawals: RefCell::default() }
+    }
+
+    async fn send(
+        &self,
+        ticket: u64,
+        api: ApiKey,
+        envelope: &EnvelopeRequest,
+        deadline_ns: u64,
+    ) -> Result<Bytes, ErrorCode> {
+        let (withdrawal, mut withdrawn) = promise();
+        self.withdrawals.borrow_mut().insert(ticket, withdrawal);
+        let is_not_controller = |it: &EnvelopeResponse| it.error_code == ErrorCode::NOT_CONTROLLER.0;
+        let mut sending = pin!(self.queue.send(api, envelope, deadline_ns, is_not_controller));
+        let response = poll_fn(|context| match Pin::new(&mut withdrawn).poll(context) {
+            Poll::Ready(()) => Poll::Ready(Err(ErrorCode::REQUEST_TIMED_OUT)),
+            Poll::Pending => sending.as_mut().poll(context),
+        })
+        .await;
+        self.withdrawals.borrow_mut().remove(&ticket);
+        self.unwrap_envelope(api, response?)
+    }
+
+    /// Kafka: an error of the envelope is the broker's problem, and the client is not told which.
+    fn unwrap_envelope(&self, api: ApiKey, response: EnvelopeResponse) -> Result<Bytes, ErrorCode> {
+        let code = ErrorCode(response.error_code);
+        let advice = match code {
+            ErrorCode::NONE => return response.response_data.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR),
+            ErrorCode::CLUSTER_AUTHORIZATION_FAILED => "; allow this broker CLUSTER_ACTION on the cluster",
+            _ => "",
+        };
+        self.queue.report(api, &format_args!("the envelope was refused with {code}{advice}"));
+        Err(if code == ErrorCode::UNSUPPORTED_VERSION { code } else { ErrorCode::UNKNOWN_SERVER_ERROR })
+    }
+
+    fn withdraw(&self, ticket: u64) {
+        let withdrawal = self.withdrawals.borrow_mut().remove(&ticket);
+        if let Some(withdrawal) = withdrawal {
+            withdrawal.fulfil(());
+        }
+    }
+}
+
+/// Every controller that can be joined serves these.
+const CREATE_TOPICS_VERSION: i16 = 7;
 /// The flexible versions, whose answers have the same form.
 const ALTER_CONFIGS_VERSION: i16 = 2;
 const INCREMENTAL_VERSION: i16 = 1;
 
-/// A request of a flexible version as a client without a name would send it.
-fn framed(key: ApiKey, version: i16, request: &impl Message) -> Option<Bytes> {
-    let (correlation_id, client_id_len) = (0, 0);
-    let mut writer = Writer::with_capacity(256);
-    writer.i16(key as i16);
-    writer.i16(version);
-    writer.i32(correlation_id);
-    writer.i16(client_id_len);
-    writer.no_tags();
-    request.encode(&mut writer, version).ok()?;
-    Some(writer.into_bytes())
+/// A request as a client would send it, without its length.
+fn framed(key: ApiKey, version: i16, client_id: Cow<'_, str>, request: &impl Message) -> Option<Bytes> {
+    let head = RequestHead { key, version, correlation_id: 0, client_id: Some(client_id) };
+    Some(head.frame(request).ok()?.slice(LENGTH_BYTES..))
+}
+
+fn decoded<A: Message>(key: ApiKey, version: i16, response: &[u8]) -> Result<A, ErrorCode> {
+    let mut reader = Reader::new(response);
+    let body = decode_response_head(&mut reader, key, version).and_then(|_| A::decode(&mut reader, version));
+    body.map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)
 }
 
 type ByResource = BTreeMap<(i8, String), Result<(), Refused>>;
 
-fn outcomes_in(answer: &[u8]) -> Option<ByResource> {
-    let mut reader = Reader::new(answer);
-    let _correlation_id = reader.i32().ok()?;
-    reader.skip_tags().ok()?;
-    let answer = AlterConfigsResponse::decode(&mut reader, ALTER_CONFIGS_VERSION).ok()?;
+fn outcomes_in(answer: &[u8]) -> Result<ByResource, ErrorCode> {
+    let answer: AlterConfigsResponse = decoded(ApiKey::AlterConfigs, ALTER_CONFIGS_VERSION, answer)?;
     let told = answer.responses.into_iter().map(|it| {
         let refused = Refused { code: ErrorCode(it.error_code), message: it.error_message };
         ((it.resource_type, it.resource_name), if it.error_code == 0 { Ok(()) } else { Err(refused) })
     });
-    Some(told.collect())
+    Ok(told.collect())
 }
 
-impl Member {
-    async fn forward(&self, request_data: Bytes, identity: Identity, from: IpAddr) -> Option<Bytes> {
-        let client_host_address = match from {
-            IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
-            IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
-        };
-        let request_principal = Some(principal(&identity));
-        let request = EnvelopeRequest { request_data, request_principal, client_host_address };
-        let deadline_ns = host().now_ns() + GIVEN_UP_AFTER_NS;
-        while host().now_ns() < deadline_ns {
-            let answered =
-                self.forwarding.lock().await.ask::<_, EnvelopeResponse>(&request, PATIENCE * 6).await;
-            match answered {
-                Ok(answer) if answer.error_code == 0 => return answer.response_data,
-                Ok(answer) if answer.error_code == ErrorCode::NOT_CONTROLLER.0 => {}
-                Ok(answer) => {
-                    let error = ErrorCode(answer.error_code).name();
-                    tracing::warn!(error, "a client's request is not forwarded");
-                    return None;
-                }
-                Err(error) => tracing::debug!(%error, "a client's request is not forwarded yet"),
-            }
-            host().sleep(RETRY).await;
-        }
-        None
-    }
+fn envelope(request_data: Bytes, caller: &Caller) -> EnvelopeRequest {
+    let client_host_address = match caller.peer.ip() {
+        IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
+        IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
+    };
+    let request_principal = Some(principal(&caller.identity.borrow()));
+    EnvelopeRequest { request_data, request_principal, client_host_address }
 }
 
 /// Who asks, whose rights the controller looks at: a version, then the message. A name that is too long for it is nobody's there.

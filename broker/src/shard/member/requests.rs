@@ -1,0 +1,112 @@
+//! Requests that share a connection to the active controller. They are sent one at a time, in order. Each has one
+//! deadline, which covers queueing, finding the controller, retries and the response.
+
+use std::cell::RefCell;
+use std::fmt;
+use std::time::Duration;
+
+use protocol::api_key::ApiKey;
+use protocol::error_code::ErrorCode;
+use protocol::messages::{ApiVersionsResponse, Message};
+use reactor::host;
+use tokio::sync::{Mutex, Semaphore};
+
+use crate::controller::active::ControllerChannel;
+use crate::log_limit::LogLimit;
+use crate::patience::before;
+use crate::peer::{PeerError, api_versions_request};
+use crate::shard::here;
+
+/// Further requests fail at once.
+const QUEUED_MAX: usize = 2000;
+/// A request on which the connection fails this often is given up: it may be the cause, and it blocks the queue.
+const BROKEN_SENDS_MAX: usize = 3;
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+
+pub(super) struct RequestQueue {
+    channel: Mutex<ControllerChannel>,
+    slots: Semaphore,
+    /// Why the latest attempt failed. It is also why the requests behind it time out.
+    last_failure: RefCell<Option<String>>,
+    warnings: LogLimit,
+}
+
+impl RequestQueue {
+    pub(super) fn new(channel: ControllerChannel) -> Self {
+        Self {
+            channel: Mutex::new(channel),
+            slots: Semaphore::new(QUEUED_MAX),
+            last_failure: RefCell::default(),
+            warnings: LogLimit::default(),
+        }
+    }
+
+    /// The active controller's response, or REQUEST_TIMED_OUT. Nothing is sent after the deadline, or after the future
+    /// is dropped. `api` names the request in the log.
+    pub(super) async fn send<Q: Message, A: Message>(
+        &self,
+        api: ApiKey,
+        request: &Q,
+        deadline_ns: u64,
+        is_not_controller: impl Fn(&A) -> bool,
+    ) -> Result<A, ErrorCode> {
+        let Ok(_slot) = self.slots.try_acquire() else {
+            self.report(api, &format_args!("{QUEUED_MAX} requests are waiting for the controller already"));
+            return Err(ErrorCode::REQUEST_TIMED_OUT);
+        };
+        let sending = self.send_in_turn(request, deadline_ns, is_not_controller);
+        before(deadline_ns, sending).await.flatten().ok_or_else(|| {
+            let cause = self.last_failure.borrow().clone();
+            self.report(api, &cause.as_deref().unwrap_or("no active controller responded in time"));
+            ErrorCode::REQUEST_TIMED_OUT
+        })
+    }
+
+    /// Counts a request that failed or was refused, and logs why.
+    pub(super) fn report(&self, api: ApiKey, cause: &dyn fmt::Display) {
+        here().metrics.controller_request_failures.add(1);
+        if let Some(suppressed) = self.warnings.admit(host().now_ns()) {
+            tracing::warn!(api = api.name(), %cause, suppressed, "a request to the controller failed");
+        }
+    }
+
+    async fn send_in_turn<Q: Message, A: Message>(
+        &self,
+        request: &Q,
+        deadline_ns: u64,
+        is_not_controller: impl Fn(&A) -> bool,
+    ) -> Option<A> {
+        // Held across retries, so that a client's requests take effect in its order.
+        let mut channel = self.channel.lock().await;
+        let mut broken_sends = 0;
+        while broken_sends < BROKEN_SENDS_MAX {
+            let failure = match probe(&mut channel).await {
+                Err(error) => error.to_string(),
+                Ok(()) => {
+                    let left_ns = deadline_ns.checked_sub(host().now_ns())?;
+                    match channel.ask(request, Duration::from_nanos(left_ns)).await {
+                        Ok(response) if is_not_controller(&response) => ErrorCode::NOT_CONTROLLER.to_string(),
+                        Ok(response) => {
+                            self.last_failure.take();
+                            return Some(response);
+                        }
+                        Err(error) => {
+                            broken_sends += 1;
+                            error.to_string()
+                        }
+                    }
+                }
+            };
+            self.last_failure.replace(Some(failure));
+            host().sleep(RETRY_BACKOFF).await;
+        }
+        None
+    }
+}
+
+/// A request that is written to a stalled controller cannot be taken back, and is carried out whenever that resumes.
+/// So it is only written to one that has just responded.
+async fn probe(channel: &mut ControllerChannel) -> Result<(), PeerError> {
+    channel.ask::<_, ApiVersionsResponse>(&api_versions_request(), PROBE_TIMEOUT).await.map(drop)
+}
