@@ -1,6 +1,6 @@
 //! `ssl.principal.mapping.rules`: how the subject of a certificate becomes a user's name.
 
-use regex::Regex;
+use super::java_regex::{BacktrackLimitExceeded, JavaRegex, MissingGroup, Replacement};
 
 /// Kafka: the first rule that fits counts; whom none fits stays out. No rules at all are `DEFAULT`.
 #[derive(Clone, Debug, Default)]
@@ -9,7 +9,7 @@ pub struct CertificateNames(Vec<Rule>);
 #[derive(Clone, Debug)]
 enum Rule {
     Default,
-    Replace { pattern: Regex, replacement: String, case: Case },
+    Replace { pattern: Box<JavaRegex>, replacement: Replacement, case: Case },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -27,26 +27,40 @@ impl CertificateNames {
     /// `DEFAULT`, or `RULE:pattern/replacement/` with `L` or `U` behind it; several with commas between them.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut rules = Vec::new();
-        let mut rest = text.trim();
+        // Kafka: empty rules are ignored.
+        let is_separator = |char: char| char == ',' || char.is_whitespace();
+        let mut rest = text.trim_start_matches(is_separator);
         while !rest.is_empty() {
             let (rule, behind) = Rule::read(rest)?;
             rules.push(rule);
-            rest = behind.trim_start();
-            rest = match rest.strip_prefix(',') {
-                Some(next) => next.trim_start(),
-                None if rest.is_empty() => rest,
-                None => return Err(format!("`{rest}` follows a rule without a comma")),
-            };
+            let behind = behind.trim_start();
+            if !behind.is_empty() && !behind.starts_with(',') {
+                return Err(format!("`{behind}` follows a rule without a comma"));
+            }
+            rest = behind.trim_start_matches(is_separator);
+        }
+        if rules.is_empty() && text.contains(',') {
+            return Err("there are only commas, so every client would be refused; add a rule".to_owned());
         }
         Ok(Self(rules))
     }
 
     /// The user whom a subject such as `CN=eve,O=Mill` stands for.
     pub fn user(&self, subject: &str) -> Option<String> {
+        self.map(subject).ok()
+    }
+
+    /// As [`Self::user`], with the reason if there is no user.
+    pub fn map(&self, subject: &str) -> Result<String, String> {
         if self.0.is_empty() {
-            return Some(subject.to_owned());
+            return Ok(subject.to_owned());
         }
-        self.0.iter().find_map(|rule| rule.apply(subject))
+        // A rule that cannot be evaluated ends the search: a later rule might yield a different user.
+        match self.0.iter().find_map(|rule| rule.apply(subject).transpose()) {
+            Some(Ok(user)) => Ok(user),
+            Some(Err(limit)) => Err(format!("`ssl.principal.mapping.rules` failed on {subject}: {limit}")),
+            None => Err(format!("no rule of `ssl.principal.mapping.rules` matches {subject}")),
+        }
     }
 }
 
@@ -65,24 +79,23 @@ impl Rule {
             Some(b'U') => (Case::Upper, &rest[1..]),
             _ => (Case::AsIs, rest),
         };
-        // Kafka: the whole name has to fit.
-        let pattern = Regex::new(&format!("^(?:{pattern})$")).map_err(|error| error.to_string())?;
-        Ok((Self::Replace { pattern, replacement: braced(replacement), case }, rest))
+        let pattern = Box::new(JavaRegex::parse(pattern)?);
+        let replacement = Replacement::parse(replacement, &pattern, MissingGroup::Literal)?;
+        Ok((Self::Replace { pattern, replacement, case }, rest))
     }
 
-    fn apply(&self, subject: &str) -> Option<String> {
-        match self {
-            Self::Default => Some(subject.to_owned()),
-            Self::Replace { pattern, replacement, case } => {
-                let mut name = String::new();
-                pattern.captures(subject)?.expand(replacement, &mut name);
-                Some(match case {
-                    Case::AsIs => name,
-                    Case::Lower => name.to_lowercase(),
-                    Case::Upper => name.to_uppercase(),
-                })
-            }
+    fn apply(&self, subject: &str) -> Result<Option<String>, BacktrackLimitExceeded> {
+        let Self::Replace { pattern, replacement, case } = self else { return Ok(Some(subject.to_owned())) };
+        // Kafka: the whole subject must match, and then every match that a search finds is replaced.
+        if !pattern.matches(subject)? {
+            return Ok(None);
         }
+        let name = pattern.replace_all(subject, replacement)?;
+        Ok(Some(match case {
+            Case::AsIs => name,
+            Case::Lower => name.to_lowercase(),
+            Case::Upper => name.to_uppercase(),
+        }))
     }
 }
 
@@ -96,22 +109,6 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
         }
     }
     None
-}
-
-/// Java's `$1x` is group 1 with an x behind it; here that would be a group called `1x`.
-pub(super) fn braced(replacement: &str) -> String {
-    let mut braced = String::new();
-    let mut chars = replacement.chars().peekable();
-    while let Some(char) = chars.next() {
-        let digit = chars.next_if(|next| char == '$' && next.is_ascii_digit());
-        match digit {
-            Some(digit) => braced.extend(['$', '{', digit, '}']),
-            None if char == '$' => braced.push_str("$$"),
-            None if char == '\\' => braced.extend(chars.next()),
-            None => braced.push(char),
-        }
-    }
-    braced
 }
 
 #[cfg(test)]
@@ -133,12 +130,19 @@ mod tests {
             assert_eq!(names.user(subject).unwrap(), user);
         }
         assert_eq!(
-            CertificateNames::parse("RULE:^CN=(.*)$/u\\/$1_$/U").unwrap().user("CN=a").unwrap(),
+            CertificateNames::parse("RULE:^CN=(.*)$/u\\/$1_\\$/U").unwrap().user("CN=a").unwrap(),
             "U/A_$"
         );
         assert_eq!(CertificateNames::default().user("CN=a").unwrap(), "CN=a");
-        for bad in ["default", "RULE:a", "RULE:(/x/", "DEFAULT x", "RULE:^a$/b"] {
+        for bad in ["default", "RULE:a", "RULE:(/x/", "DEFAULT x", "RULE:^a$/b", ",", "RULE:(a)/${user}/"] {
             assert!(CertificateNames::parse(bad).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn rule_that_exceeds_the_backtrack_limit_refuses_the_client() {
+        let names = CertificateNames::parse(r"RULE:(a+)+\1[^a]/x/, DEFAULT").unwrap();
+        assert!(names.map(&"a".repeat(64)).unwrap_err().contains("backtracking"));
+        assert_eq!(names.user("b").as_deref(), Some("b"));
     }
 }

@@ -2,7 +2,7 @@
 
 use regex::Regex;
 
-use super::certificate_names::braced;
+use super::java_regex::{BacktrackLimitExceeded, JavaRegex, MissingGroup, Replacement};
 
 /// Kafka: the first rule that fits counts; without one, nobody comes in.
 #[derive(Clone, Debug, Default)]
@@ -16,24 +16,25 @@ pub struct KerberosNames {
 enum Rule {
     /// Whoever is of our realm, by the first part of the name.
     Default,
-    Shaped(Shaped),
+    Shaped(Box<Shaped>),
 }
 
 /// `RULE:[parts:format](fits)s/pattern/replacement/g` with `/L` or `/U` behind it; what follows the format may be missing.
 #[derive(Clone, Debug)]
 struct Shaped {
     parts: usize,
-    format: String,
-    fits: Option<Regex>,
+    /// Literal texts, each followed by the part with that index, if any.
+    format: Vec<(String, Option<usize>)>,
+    fits: Option<JavaRegex>,
     /// The pattern, what takes its place, and whether that happens more than once.
-    replace: Option<(Regex, String, bool)>,
+    replace: Option<(JavaRegex, Replacement, bool)>,
     case: Option<char>,
 }
 
 impl KerberosNames {
     pub fn parse(rules: &[String], realm: &str) -> Result<Self, String> {
         let shape =
-            Regex::new(r"^RULE:\[(\d+):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g)?)?/?([LU])?$");
+            Regex::new(r"^RULE:\[([0-9]+):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g)?)?/?([LU])?$");
         let shape = shape.expect("a pattern of ours");
         let rule = |text: &String| {
             if text == "DEFAULT" {
@@ -42,73 +43,91 @@ impl KerberosNames {
             let found = shape
                 .captures(text)
                 .ok_or_else(|| format!("`{text}` is neither DEFAULT nor RULE:[N:FORMAT]"))?;
-            let part = |at: usize| found.get(at).map(|it| it.as_str());
-            let pattern = |text: &str| Regex::new(text).map_err(|error| error.to_string());
-            let replace = part(4).map(|from| {
-                Ok::<_, String>((pattern(from)?, braced(part(5).unwrap_or_default()), part(6).is_some()))
-            });
-            Ok(Rule::Shaped(Shaped {
-                parts: part(1)
-                    .unwrap_or_default()
-                    .parse()
-                    .map_err(|_| format!("`{text}`: too many parts"))?,
-                format: part(2).unwrap_or_default().to_owned(),
-                fits: part(3).map(|fits| pattern(&format!("^(?:{fits})$"))).transpose()?,
-                replace: replace.transpose()?,
-                case: part(7).and_then(|it| it.chars().next()),
-            }))
+            let shaped = Shaped::of(&found).map_err(|cause| format!("`{text}`: {cause}"))?;
+            Ok(Rule::Shaped(Box::new(shaped)))
         };
         Ok(Self { rules: rules.iter().map(rule).collect::<Result<_, String>>()?, realm: realm.to_owned() })
     }
 
     /// The user whom a principal stands for.
     pub fn user(&self, principal: &str) -> Result<String, String> {
-        let Some((name, realm)) = principal.rsplit_once('@') else { return Ok(principal.to_owned()) };
+        let Some((name, realm)) = principal.split_once('@') else { return Ok(principal.to_owned()) };
         // `$0` is the realm.
         let parts: Vec<&str> = std::iter::once(realm).chain(name.split('/')).collect();
+        // Kafka: `admin/a/b@REALM` is malformed, and not a name of `admin`.
+        if parts.len() > 3 || realm.contains(['/', '@']) {
+            return Err(format!("{principal} is neither NAME@REALM nor NAME/HOST@REALM"));
+        }
         let user = self.rules.iter().find_map(|rule| match rule {
-            Rule::Default => (realm == self.realm).then(|| parts[1].to_owned()),
-            Rule::Shaped(rule) => rule.apply(&parts),
+            Rule::Default => (realm == self.realm).then(|| Ok(parts[1].to_owned())),
+            Rule::Shaped(rule) => rule.apply(&parts).transpose(),
         });
         match user {
-            Some(user) if user.contains(['/', '@']) => {
+            Some(Ok(user)) if user.contains(['/', '@']) => {
                 Err(format!("the rules make `{user}` of {principal}: no simple name"))
             }
-            Some(user) => Ok(user),
-            None => Err(format!("no rule fits {principal}")),
+            Some(Ok(user)) => Ok(user),
+            Some(Err(limit)) => Err(format!("a rule failed on {principal}: {limit}")),
+            None => Err(format!("no rule fits {principal} (the default realm is {})", self.realm)),
         }
     }
 }
 
 impl Shaped {
-    fn apply(&self, parts: &[&str]) -> Option<String> {
+    fn of(found: &regex::Captures<'_>) -> Result<Self, String> {
+        let group = |at: usize| found.get(at).map(|it| it.as_str());
+        let parts = found[1].parse().map_err(|_| "too many parts")?;
+        let replace = group(4).map(|from| {
+            let pattern = JavaRegex::parse(from)?;
+            let with = Replacement::parse(&found[5], &pattern, MissingGroup::Invalid)?;
+            Ok::<_, String>((pattern, with, group(6).is_some()))
+        });
+        Ok(Self {
+            parts,
+            format: parse_format(&found[2], parts)?,
+            fits: group(3).map(JavaRegex::parse).transpose()?,
+            replace: replace.transpose()?,
+            case: group(7).and_then(|it| it.chars().next()),
+        })
+    }
+
+    fn apply(&self, parts: &[&str]) -> Result<Option<String>, BacktrackLimitExceeded> {
         if parts.len() - 1 != self.parts {
-            return None;
+            return Ok(None);
         }
-        // Order: what a part holds is not looked through for others.
-        let mut base = String::new();
-        let mut rest = self.format.as_str();
-        while let Some((before, after)) = rest.split_once('$') {
-            base.push_str(before);
-            let digits = after.len() - after.trim_start_matches(|it: char| it.is_ascii_digit()).len();
-            base.push_str(parts.get(after[..digits].parse::<usize>().ok()?)?);
-            rest = &after[digits..];
-        }
-        base.push_str(rest);
-        if self.fits.as_ref().is_some_and(|fits| !fits.is_match(&base)) {
-            return None;
+        let pieces =
+            self.format.iter().flat_map(|(text, index)| [text.as_str(), index.map_or("", |at| parts[at])]);
+        let base: String = pieces.collect();
+        if let Some(fits) = &self.fits
+            && !fits.matches(&base)?
+        {
+            return Ok(None);
         }
         let user = match &self.replace {
             None => base,
-            Some((pattern, with, true)) => pattern.replace_all(&base, with.as_str()).into_owned(),
-            Some((pattern, with, false)) => pattern.replace(&base, with.as_str()).into_owned(),
+            Some((pattern, with, true)) => pattern.replace_all(&base, with)?,
+            Some((pattern, with, false)) => pattern.replace_first(&base, with)?,
         };
-        Some(match self.case {
+        Ok(Some(match self.case {
             Some('L') => user.to_lowercase(),
             Some(_) => user.to_uppercase(),
             None => user,
-        })
+        }))
     }
+}
+
+fn parse_format(format: &str, parts: usize) -> Result<Vec<(String, Option<usize>)>, String> {
+    let mut pieces = Vec::new();
+    let mut rest = format;
+    while let Some((text, after)) = rest.split_once('$') {
+        rest = after.trim_start_matches(|char: char| char.is_ascii_digit());
+        let index = after[..after.len() - rest.len()].parse().ok().filter(|index| *index <= parts);
+        let index =
+            index.ok_or_else(|| format!("each `$` of the format needs a number from 0 to {parts}"))?;
+        pieces.push((text.to_owned(), Some(index)));
+    }
+    pieces.push((rest.to_owned(), None));
+    Ok(pieces)
 }
 
 #[cfg(test)]
