@@ -106,7 +106,12 @@ impl Client {
     pub(crate) async fn receive<A: Message>(&mut self, patience: Duration) -> io::Result<A> {
         let key = A::KEY.and_then(ApiKey::from_i16).expect("only answers are received");
         let (correlation_id, version) = self.asked.pop_front().expect("something was asked");
-        let frame = within(patience, self.read_frame()).await??;
+        let frame = within(patience, self.read_frame()).await;
+        if frame.is_err() && host().random().is_multiple_of(2) {
+            // Left open, so that the end of the run can check that the response comes after all.
+            drop(self.conn.release());
+        }
+        let frame = frame??;
         let mut reader = Reader::new(&frame);
         let answers = decode_response_head(&mut reader, key, version).expect("a response header");
         assert_eq!(answers, correlation_id, "answers come in the order of the requests");

@@ -14,15 +14,20 @@ use storage::disk::memory::Random;
 use crate::client::{Client, Coordinated};
 use crate::committed::CommittedReader;
 use crate::consumer::{Consumer, fetch, stable_offset};
+use crate::events::{EVENTS, EventLog, Events};
 use crate::history::{History, Value};
+use crate::leader_client::{ACKS_ALL, LeaderClient};
 use crate::ledger::{LEDGER, Ledger};
 use crate::member::Member;
 use crate::process::Process;
 use crate::producer::Producer;
-use crate::transactional::{Session, TransactionalProducer, name_of};
+use crate::transactional::{Session, TransactionalProducer, Versions, name_of};
+use crate::users::{USERS, Users, read_table};
 use crate::world::World;
 
 pub(crate) const TOPIC: &str = "orders";
+/// Nothing is appended to it after the start, so no write makes a replica notice that its files are gone.
+const ARCHIVE: &str = "archive";
 
 pub(crate) struct Clients {
     world: World,
@@ -35,6 +40,8 @@ pub(crate) struct Clients {
     ledger: Rc<Ledger>,
     /// How many write in transactions.
     transactional: u32,
+    events: Option<Rc<Events>>,
+    users: Option<Rc<Users>>,
     /// They begin nothing new.
     is_over: Rc<Cell<bool>>,
     /// How many have not ended.
@@ -52,6 +59,8 @@ impl Clients {
             idempotent: Vec::new(),
             ledger: Rc::default(),
             transactional: 0,
+            events: None,
+            users: None,
             is_over: Rc::default(),
             busy: Rc::default(),
         }
@@ -59,20 +68,35 @@ impl Clients {
 
     /// Asks whoever decides until the topics are there.
     pub(crate) fn create_topics(&self, from: SocketAddr, replicas: i16, settings: &[(&str, &str)]) {
-        let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
-            name: (*name).to_owned(),
-            value: Some((*value).to_owned()),
-        };
-        let topic = CreatableTopic {
-            name: TOPIC.to_owned(),
-            num_partitions: self.partitions,
-            replication_factor: replicas,
-            configs: settings.iter().map(config).collect(),
-            ..CreatableTopic::default()
-        };
-        self.spawn(create_topic(from, CreatableTopic { name: LEDGER.to_owned(), ..topic.clone() }));
-        self.spawn(create_topic(from, topic));
+        for name in [LEDGER, TOPIC] {
+            self.spawn(create_topic(from, topic(name, self.partitions, replicas, settings)));
+        }
         assert!(self.are_done_within(PATIENCE), "no topic can be created");
+    }
+
+    /// Topics with three replicas that are truncated, compacted, or written once and then left alone.
+    pub(crate) fn begin_cleaned_topics(&mut self, from: SocketAddr, random: &mut Random) {
+        let min_isr = ("min.insync.replicas", ["1", "2"][random.below(2) as usize]);
+        let small = [min_isr, ("segment.ms", "1000"), ("file.delete.delay.ms", "1000")];
+        let retention = [("retention.ms", "-1"), ("retention.ms", "3000"), ("retention.bytes", "1000")];
+        let retention = retention[random.below(4).saturating_sub(1) as usize];
+        let compaction = [
+            ("cleanup.policy", "compact"),
+            ("delete.retention.ms", "3000"),
+            ("min.cleanable.dirty.ratio", "0.01"),
+        ];
+        self.spawn(create_topic(from, topic(EVENTS, 1, 3, &[&small[..], &[retention]].concat())));
+        self.spawn(create_topic(from, topic(USERS, 1, 3, &[&small[..], &compaction].concat())));
+        self.spawn(create_topic(from, topic(ARCHIVE, 1, 3, &[])));
+        let client = |topic| LeaderClient::new(self.brokers.clone(), topic);
+        let mut archive = client(ARCHIVE);
+        self.wait_for(ARCHIVE, async move {
+            while archive.produce(&[(None, Some(b"old".to_vec()))], ACKS_ALL).await.is_none() {}
+        });
+        let (events, users) = (Rc::new(Events::new(retention.1 != "-1")), Rc::new(Users::default()));
+        self.spawn(events.clone().write(client(EVENTS), random.fork(), self.is_over.clone()));
+        self.spawn(users.clone().write(client(USERS), random.fork(), self.is_over.clone()));
+        (self.events, self.users) = (Some(events), Some(users));
     }
 
     pub(crate) fn begin(&mut self, random: &mut Random) {
@@ -134,7 +158,7 @@ impl Clients {
                 number,
                 brokers: self.brokers.clone(),
                 partitions: self.partitions,
-                raises_epoch: random.one_in(2),
+                versions: Versions::any(random),
                 random: random.fork(),
                 ledger: self.ledger.clone(),
                 is_over: self.is_over.clone(),
@@ -176,8 +200,31 @@ impl Clients {
         self.is_over.set(true);
     }
 
+    pub(crate) fn are_done(&self) -> bool {
+        self.busy.get() == 0
+    }
+
     pub(crate) fn are_done_within(&self, patience: Duration) -> bool {
-        self.world.run_until(patience, || self.busy.get() == 0)
+        self.world.run_until(patience, || self.are_done())
+    }
+
+    /// `since_epoch`: of the topic's last unclean election.
+    pub(crate) fn check_events(&self, since_epoch: i32) {
+        let Some(events) = &self.events else { return };
+        let brokers = self.brokers.clone();
+        events.check(
+            &self.wait_for(EVENTS, until_done(async move || EventLog::read(&brokers).await)),
+            since_epoch,
+        );
+    }
+
+    /// On every replica, since each compacts by itself.
+    pub(crate) fn check_users(&self, end_offset: i64, since_epoch: i32) {
+        let Some(users) = &self.users else { return };
+        for &broker in self.brokers.iter() {
+            let reading = until_done(async move || read_table(broker, end_offset).await);
+            users.check(&self.wait_for(&format!("{USERS} at {broker}"), reading), since_epoch, broker);
+        }
     }
 
     /// Reads every log from one of the brokers, and compares it with all that was ever said.
@@ -211,7 +258,21 @@ impl Clients {
     }
 }
 
-async fn create_topic(from: SocketAddr, topic: CreatableTopic) {
+pub(crate) fn topic(name: &str, partitions: i32, replicas: i16, settings: &[(&str, &str)]) -> CreatableTopic {
+    let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
+        name: (*name).to_owned(),
+        value: Some((*value).to_owned()),
+    };
+    CreatableTopic {
+        name: name.to_owned(),
+        num_partitions: partitions,
+        replication_factor: replicas,
+        configs: settings.iter().map(config).collect(),
+        ..CreatableTopic::default()
+    }
+}
+
+pub(crate) async fn create_topic(from: SocketAddr, topic: CreatableTopic) {
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 3000, ..Default::default() };
     loop {
         let asked = async {

@@ -186,11 +186,7 @@ pub(crate) async fn fetch_partition(
     history: &History,
     request: &FetchRequest,
 ) -> io::Result<PartitionData> {
-    client.send(FETCH, request).await?;
-    let patience = PATIENCE + Duration::from_millis(request.max_wait_ms.unsigned_abs().into());
-    let mut answer: FetchResponse = client.receive(patience).await?;
-    passes(answer.error_code)?;
-    let found = answer.responses[0].partitions.remove(0);
+    let found = fetch_once(client, request).await?;
     passes(found.error_code)?;
     assert!(found.last_stable_offset <= found.high_watermark, "more is stable than all have");
     // The last one may be cut off.
@@ -201,6 +197,15 @@ pub(crate) async fn fetch_partition(
         history.learn_batch(place, batch.base_offset(), batch.leader_epoch(), batch.crc());
     }
     Ok(found)
+}
+
+/// The response for the one partition of the request, whatever its error.
+pub(crate) async fn fetch_once(client: &mut Client, request: &FetchRequest) -> io::Result<PartitionData> {
+    client.send(FETCH, request).await?;
+    let timeout = PATIENCE + Duration::from_millis(request.max_wait_ms.unsigned_abs().into());
+    let mut response: FetchResponse = client.receive(timeout).await?;
+    passes(response.error_code)?;
+    Ok(response.responses[0].partitions.remove(0))
 }
 
 /// Each with its offset.

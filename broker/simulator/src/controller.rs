@@ -6,6 +6,7 @@
 mod elections;
 mod operator;
 mod service;
+mod snapshot;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -27,27 +28,35 @@ use protocol::records::batch::{BatchHeader, stamp};
 use protocol::records::builder::BatchBuilder;
 use reactor::host;
 
+use self::snapshot::Snapshot;
 use crate::process::Process;
 use crate::world::World;
 
 pub(crate) const CLUSTER_ID: &str = "simulated-cluster-0001";
 pub(crate) const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 2, 1)), 9093);
 const NODE_ID: i32 = 100;
-const EPOCH: i32 = 1;
 /// Kafka: broker.session.timeout.ms
 const SESSION: Duration = Duration::from_secs(3);
 
 pub(crate) struct Controller {
     machine: Machine,
-    /// The metadata log.
+    /// Of the quorum; each restart raises it.
+    epoch: i32,
+    snapshot: Option<Snapshot>,
+    /// The metadata log behind the snapshot.
     batches: Vec<Batch>,
     end_offset: i64,
     sessions: BTreeMap<i32, Session>,
+    /// By broker: the offset of the last record that took replicas from it.
+    removals: BTreeMap<i32, i64>,
+    /// By topic: the leader epoch that its last unclean election began.
+    unclean_epochs: BTreeMap<String, i32>,
     /// Fetches that wait for the log to grow.
     waiting: Vec<Waker>,
 }
 
 struct Batch {
+    epoch: i32,
     end_offset: i64,
     bytes: Bytes,
 }
@@ -72,21 +81,34 @@ impl Controller {
             statics: Overrides::default(),
         };
         let machine = Machine::new(CLUSTER_ID, settings);
-        let mut this = Self {
+        let this = Self {
             machine,
+            epoch: 0,
+            snapshot: None,
             batches: Vec::new(),
             end_offset: 0,
             sessions: BTreeMap::new(),
+            removals: BTreeMap::new(),
+            unclean_epochs: BTreeMap::new(),
             waiting: Vec::new(),
         };
-        let process = Process::start(world, "controller", ADDRESS.ip(), 1, &[]);
+        let this = Rc::new(RefCell::new(this));
+        let process = Self::restart(&this, world);
         let features: Vec<Feature> =
             FEATURES.iter().filter(|it| it.name != ELIGIBLE_LEADER_REPLICAS).copied().collect();
-        process.on(0, || this.append(bootstrap::records(&features)));
-        let this = Rc::new(RefCell::new(this));
+        process.on(0, || this.borrow_mut().append(bootstrap::records(&features)));
+        (process, this)
+    }
+
+    /// A new process in a new epoch. Kafka: a controller that takes over gives every broker a whole session.
+    pub(crate) fn restart(this: &Rc<RefCell<Self>>, world: &World) -> Rc<Process> {
+        let mut controller = this.borrow_mut();
+        controller.epoch += 1;
+        controller.sessions.values_mut().for_each(|session| session.heard_ns = world.now_ns());
+        let process = Process::start(world, "controller", ADDRESS.ip(), 1, &[]);
         process.spawn(0, service::serve(this.clone()));
         process.spawn(0, service::watch_sessions(this.clone()));
-        (process, this)
+        process
     }
 
     pub(crate) fn image(&self) -> &Image {
@@ -107,8 +129,8 @@ impl Controller {
             batch.append(host().wall_ms(), None, Some(&record.to_bytes()), &[]).expect("a small batch");
         }
         let mut batch = batch.build().expect("a small batch");
-        stamp(&mut batch, base_offset, EPOCH, None);
-        self.batches.push(Batch { end_offset: self.end_offset, bytes: batch.into() });
+        stamp(&mut batch, base_offset, self.epoch, None);
+        self.batches.push(Batch { epoch: self.epoch, end_offset: self.end_offset, bytes: batch.into() });
         self.waiting.drain(..).for_each(Waker::wake);
     }
 

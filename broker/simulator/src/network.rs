@@ -151,6 +151,16 @@ impl Network {
         self.ends.get_mut(&number)
     }
 
+    /// The peer of a connection that a process has left open, and on which nothing has arrived although it still could.
+    pub(crate) fn unanswered(&self, process: u64) -> Option<SocketAddr> {
+        let is_intact = |end: &End| end.state == State::Open && end.resent <= ATTEMPTS_MAX;
+        let mut waiting = self.ends.iter().filter(|(number, end)| {
+            let peer_is_intact = self.ends.get(&(*number ^ 1)).is_some_and(is_intact);
+            end.process == process && end.arrived.is_empty() && is_intact(end) && peer_is_intact
+        });
+        waiting.next().map(|(_, end)| end.peer)
+    }
+
     /// All that a process had open is closed, or left as it is.
     pub(crate) fn abandon(&mut self, world: &World, process: u64, ends: Ends) {
         self.listening.retain(|_, listening| listening.process != process);

@@ -134,6 +134,27 @@ impl Node {
         has_ended
     }
 
+    /// An empty disk takes the place of its own.
+    pub(crate) fn replace_disk(&mut self) {
+        self.world.tell(format_args!("broker {}: its disk is replaced", self.id));
+        self.keep_only(|_| false);
+    }
+
+    pub(crate) fn remove_directory(&mut self, name: &str) {
+        self.world.tell(format_args!("broker {}: {name} is removed", self.id));
+        self.keep_only(|path| path.split('/').next() != Some(name));
+    }
+
+    fn keep_only(&mut self, is_kept: impl Fn(&str) -> bool) {
+        assert!(self.running.is_none(), "the broker is stopped first");
+        let disk = MemoryDisk::new(self.random.any());
+        disk.set_capacity(DISK_BYTES);
+        for path in self.disk.paths().iter().filter(|path| is_kept(path)) {
+            self.disk.contents(path).into_iter().for_each(|bytes| disk.put(path, &bytes));
+        }
+        self.disk = disk;
+    }
+
     /// Its wall clock jumps.
     pub(crate) fn set_clock_offset_ms(&mut self, offset_ms: i64) {
         self.world.tell(format_args!("broker {}: clock is {offset_ms} ms off", self.id));

@@ -9,7 +9,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use protocol::error_code::ErrorCode;
-use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use protocol::messages::add_partitions_to_txn_request::{
+    AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
 use protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
@@ -32,12 +34,42 @@ pub(crate) struct TransactionalProducer {
     pub(crate) number: u32,
     pub(crate) brokers: Rc<[SocketAddr]>,
     pub(crate) partitions: i32,
-    /// Each transaction has an epoch of its own (KIP-890).
-    pub(crate) raises_epoch: bool,
+    pub(crate) versions: Versions,
     pub(crate) random: Random,
     pub(crate) ledger: Rc<Ledger>,
     pub(crate) is_over: Rc<Cell<bool>>,
     pub(crate) session: Session,
+}
+
+/// The request versions of one producer. Clients mix those of the two transaction protocols (KIP-890).
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Versions {
+    /// None: Produce adds the partition.
+    add_partitions: Option<i16>,
+    produce: i16,
+    /// From version 5 on it adds the group's partition, and no AddOffsetsToTxn is sent.
+    offset_commit: i16,
+    /// From version 5 on it raises the epoch.
+    end: i16,
+}
+
+impl Versions {
+    pub(crate) fn any(random: &mut Random) -> Self {
+        let mut one_of = |versions: &[i16]| versions[random.below(versions.len() as u64) as usize];
+        match one_of(&[1, 2, 0]) {
+            1 => Self { add_partitions: Some(3), produce: 9, offset_commit: 3, end: 3 },
+            2 => Self { add_partitions: None, produce: 12, offset_commit: 5, end: 5 },
+            _ => {
+                let (produce, add_partitions) = (one_of(&[9, 12]), one_of(&[3, 5]));
+                let add_partitions = (produce < 12).then_some(add_partitions);
+                Self { add_partitions, produce, offset_commit: one_of(&[3, 5]), end: one_of(&[4, 5]) }
+            }
+        }
+    }
+
+    fn raises_epoch(self) -> bool {
+        self.end >= 5
+    }
 }
 
 /// What it knows.
@@ -100,7 +132,7 @@ impl TransactionalProducer {
             ..InitProducerIdRequest::default()
         };
         let error = |it: &InitProducerIdResponse| it.error_code;
-        let answer = self.ask(COORDINATOR, [4, 5], &request, error).await?;
+        let answer = self.ask(COORDINATOR, self.versions.end.max(4), &request, error).await?;
         self.go_on_as(answer.producer_id, answer.producer_epoch);
         Some(())
     }
@@ -131,19 +163,20 @@ impl TransactionalProducer {
         let (producer_id, producer_epoch) = (self.session.id, self.session.epoch);
         let transactional_id = name_of(self.number);
         let request = EndTxnRequest { transactional_id, producer_id, producer_epoch, committed };
-        let answer = self.ask(COORDINATOR, [3, 5], &request, |it: &EndTxnResponse| it.error_code).await?;
+        let answer =
+            self.ask(COORDINATOR, self.versions.end, &request, |it: &EndTxnResponse| it.error_code).await?;
         if committed {
             self.ledger.learn_fate(value, Fate::Committed);
         }
-        if self.raises_epoch {
+        if self.versions.raises_epoch() {
             self.go_on_as(answer.producer_id, answer.producer_epoch);
         }
         Some(())
     }
 
     async fn write(&mut self, partition: i32, value: Value) -> Option<()> {
-        if !self.raises_epoch {
-            self.add_partition(partition).await?;
+        if let Some(version) = self.versions.add_partitions {
+            self.add_partition(partition, version).await?;
         }
         let sequence = self.session.sequences.entry(partition).or_default();
         let mut batch = BatchBuilder::new(BatchHeader {
@@ -158,32 +191,43 @@ impl TransactionalProducer {
         let request = produce_request((LEDGER, partition), batch.build().expect("a small batch").into());
         let request = ProduceRequest { transactional_id: Some(name_of(self.number)), ..request };
         let error = |it: &ProduceResponse| it.responses[0].partition_responses[0].error_code;
-        let answer = self.ask(Whom::Leader(partition), [9, 12], &request, error).await?;
+        let answer = self.ask(Whom::Leader(partition), self.versions.produce, &request, error).await?;
         self.ledger.learn_record(value, partition, answer.responses[0].partition_responses[0].base_offset);
         Some(())
     }
 
-    async fn add_partition(&mut self, partition: i32) -> Option<()> {
-        let topic = AddPartitionsToTxnTopic { name: LEDGER.to_owned(), partitions: vec![partition] };
-        let request = AddPartitionsToTxnRequest {
-            v3_and_below_transactional_id: name_of(self.number),
-            v3_and_below_producer_id: self.session.id,
-            v3_and_below_producer_epoch: self.session.epoch,
-            v3_and_below_topics: vec![topic],
-            ..AddPartitionsToTxnRequest::default()
+    async fn add_partition(&mut self, partition: i32, version: i16) -> Option<()> {
+        let transaction = AddPartitionsToTxnTransaction {
+            transactional_id: name_of(self.number),
+            producer_id: self.session.id,
+            producer_epoch: self.session.epoch,
+            verify_only: false,
+            topics: vec![AddPartitionsToTxnTopic { name: LEDGER.to_owned(), partitions: vec![partition] }],
+        };
+        let request = match version {
+            ..4 => AddPartitionsToTxnRequest {
+                v3_and_below_transactional_id: transaction.transactional_id,
+                v3_and_below_producer_id: transaction.producer_id,
+                v3_and_below_producer_epoch: transaction.producer_epoch,
+                v3_and_below_topics: transaction.topics,
+                ..AddPartitionsToTxnRequest::default()
+            },
+            4.. => AddPartitionsToTxnRequest { transactions: vec![transaction], ..Default::default() },
         };
         let error = |it: &AddPartitionsToTxnResponse| {
-            it.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
+            let batched = it.results_by_transaction.iter().flat_map(|it| &it.topic_results);
+            let topic = batched.chain(&it.results_by_topic_v3_and_below).next();
+            topic.map_or(it.error_code, |topic| topic.results_by_partition[0].partition_error_code)
         };
-        self.ask(COORDINATOR, [3, 3], &request, error).await.map(drop)
+        self.ask(COORDINATOR, version, &request, error).await.map(drop)
     }
 
     async fn commit_offset(&mut self, committed_offset: i64) -> Option<()> {
         let (name, producer_id, producer_epoch) = (name_of(self.number), self.session.id, self.session.epoch);
-        if !self.raises_epoch {
+        if self.versions.offset_commit < 5 {
             let (transactional_id, group_id) = (name.clone(), name.clone());
             let request = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id };
-            self.ask(COORDINATOR, [3, 3], &request, |it: &AddOffsetsToTxnResponse| it.error_code).await?;
+            self.ask(COORDINATOR, 3, &request, |it: &AddOffsetsToTxnResponse| it.error_code).await?;
         }
         let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset, ..Default::default() }];
         let topic = TxnOffsetCommitRequestTopic { name: LEDGER.to_owned(), partitions, ..Default::default() };
@@ -196,19 +240,21 @@ impl TransactionalProducer {
             ..TxnOffsetCommitRequest::default()
         };
         let error = |it: &TxnOffsetCommitResponse| it.topics[0].partitions[0].error_code;
-        self.ask(Whom::Coordinator(Coordinated::Group), [3, 5], &request, error).await.map(drop)
+        self.ask(Whom::Coordinator(Coordinated::Group), self.versions.offset_commit, &request, error)
+            .await
+            .map(drop)
     }
 
-    /// Asks some times. `versions`: of the older protocol, and of the newer.
+    /// Asks some times.
     async fn ask<Q: Message, A: Message>(
         &mut self,
         whom: Whom,
-        versions: [i16; 2],
+        version: i16,
         request: &Q,
         error_of: fn(&A) -> i16,
     ) -> Option<A> {
         for _ in 0..ATTEMPTS {
-            let answer = self.ask_once(whom, versions[usize::from(self.raises_epoch)], request).await;
+            let answer = self.ask_once(whom, version, request).await;
             let error = answer.as_ref().ok().map(|answer| ErrorCode(error_of(answer)));
             tracing::debug!(producer = self.number, self.session.epoch, ?whom, ?error, "{}", Q::NAME);
             match error {
@@ -219,8 +265,10 @@ impl TransactionalProducer {
             }
             self.session.connections.remove(&whom);
             host().sleep(Duration::from_millis(self.random.below(1000))).await;
-            // Kafka: in the older protocol no broker can tell a late end, or a late offset, from one of the next transaction.
-            if error.is_none() && !self.raises_epoch && matches!(whom, Whom::Coordinator(_)) {
+            // Kafka: without a new epoch no broker can tell a late request from one of the next transaction. Only a
+            // Produce that adds no partition is refused then.
+            let is_verified = matches!(whom, Whom::Leader(_)) && self.versions.add_partitions.is_some();
+            if error.is_none() && !self.versions.raises_epoch() && !is_verified {
                 return None;
             }
         }

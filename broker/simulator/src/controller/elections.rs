@@ -1,5 +1,6 @@
 //! Who leads, and who is in sync, when a broker comes, goes or falls behind.
 
+use cluster::metadata::topics::LeaderRecovery;
 use cluster::metadata::{MetadataRecord, NO_LEADER, Partition};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
@@ -107,6 +108,7 @@ impl Controller {
             topic_id,
             partition_id: partition_index,
             isr: Some(isr),
+            leader_recovery_state: proposed.leader_recovery_state,
             ..PartitionChangeRecord::default()
         })]);
         let topic = self.machine.image().topics.by_id(topic_id).expect("just changed");
@@ -117,7 +119,7 @@ impl Controller {
             leader_id: partition.leader,
             leader_epoch: partition.leader_epoch,
             isr: partition.isr.to_vec(),
-            leader_recovery_state: 0,
+            leader_recovery_state: partition.recovery.code(),
             partition_epoch: partition.partition_epoch,
         }
     }
@@ -134,6 +136,15 @@ impl Controller {
         }
         if proposed.partition_epoch != partition.partition_epoch {
             return Err(ErrorCode::INVALID_UPDATE_VERSION);
+        }
+        let is_recovering = proposed.leader_recovery_state == LeaderRecovery::Recovering.code();
+        let has_leader = proposed.new_isr_with_epochs.iter().any(|it| it.broker_id == from);
+        let are_replicas =
+            proposed.new_isr_with_epochs.iter().all(|it| partition.replicas.contains(&it.broker_id));
+        let may_recover =
+            partition.recovery == LeaderRecovery::Recovering && proposed.new_isr_with_epochs.len() == 1;
+        if !has_leader || !are_replicas || (is_recovering && !may_recover) {
+            return Err(ErrorCode::INVALID_REQUEST);
         }
         let may_be = |id: i32, epoch: i64| {
             let broker = image.brokers.get(&id);

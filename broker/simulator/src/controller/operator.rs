@@ -1,10 +1,13 @@
-//! What operators have a controller do: elect other leaders, and move replicas.
+//! What operators have a controller do: elect other leaders and move replicas; and what they see of partitions.
 
-use cluster::metadata::{MetadataRecord, NO_LEADER, Partition};
+use cluster::metadata::topics::LeaderRecovery;
+use cluster::metadata::{MetadataRecord, NO_LEADER, Partition, Topic};
 use protocol::messages::PartitionChangeRecord;
 use reactor::host;
+use storage::data_dir::folder_name;
 
 use super::Controller;
+use crate::users::USERS;
 
 impl Controller {
     /// Any replica in sync may lead at any moment, also the one that does: in a new epoch.
@@ -28,13 +31,19 @@ impl Controller {
                 ..PartitionChangeRecord::default()
             })
         });
+        self.removals.insert(broker, self.end_offset - 1);
     }
 
-    /// Every broker has a replica of everything again.
+    /// Every broker gets back the replicas that were taken from it. Kafka: a broker that has missed both changes cannot
+    /// know that its compacted replicas lack tombstones, so an operator waits until it has applied the first.
     pub(crate) fn give_replicas(&mut self) {
-        self.change_each(|this, partition| {
+        let has_applied_removal = |this: &Self, id: i32| {
+            let applied = this.sessions.get(&id).map_or(-1, |session| session.metadata_offset);
+            this.image().brokers[&id].is_active() && this.removals.get(&id).is_none_or(|at| applied >= *at)
+        };
+        self.change_some(|this, topic, partition| {
             let broker = this.image().brokers.values().find(|it| !partition.replicas.contains(&it.id))?;
-            Some(PartitionChangeRecord {
+            (&*topic.name != USERS || has_applied_removal(this, broker.id)).then(|| PartitionChangeRecord {
                 replicas: Some([&partition.replicas[..], &[broker.id]].concat()),
                 directories: Some([&partition.directories[..], &broker.log_dirs[..1]].concat()),
                 ..PartitionChangeRecord::default()
@@ -42,32 +51,100 @@ impl Controller {
         });
     }
 
-    /// Everything is led, and could be by any of its replicas.
-    pub(crate) fn is_whole(&self) -> bool {
-        let mut partitions = self.image().topics.iter().flat_map(|topic| topic.partitions());
-        partitions.all(|it| it.leader != NO_LEADER && self.candidates(it).count() == it.replicas.len())
+    /// Where a partition of these topics has no leader, a replica outside the ISR leads.
+    pub(crate) fn elect_uncleanly(&mut self, topics: &[&str]) {
+        for name in topics {
+            let end_offset = self.end_offset;
+            self.change_some(|this, topic, partition| {
+                let leader = partition.replicas.iter().copied().find(|id| this.may_lead(partition, *id))?;
+                (&*topic.name == *name && partition.leader == NO_LEADER).then(|| PartitionChangeRecord {
+                    leader,
+                    isr: Some(vec![leader]),
+                    leader_recovery_state: LeaderRecovery::Recovering.code(),
+                    ..PartitionChangeRecord::default()
+                })
+            });
+            if self.end_offset > end_offset {
+                let of_topic = self.partitions().filter(|(topic, _)| &*topic.name == *name);
+                let epoch = of_topic.map(|(_, partition)| partition.leader_epoch).max().unwrap_or(0);
+                self.unclean_epochs.insert((*name).to_owned(), epoch);
+            }
+        }
+    }
+
+    /// The leader epoch since which the topic has lost nothing to an unclean election.
+    pub(crate) fn unclean_epoch(&self, topic: &str) -> i32 {
+        self.unclean_epochs.get(topic).copied().unwrap_or(0)
+    }
+
+    /// The broker is in no ISR: whatever it has stored, others have too.
+    pub(crate) fn is_dispensable(&self, broker: i32) -> bool {
+        self.partitions().all(|(_, partition)| !partition.isr.contains(&broker))
+    }
+
+    /// As their directories are named.
+    pub(crate) fn partition_names(&self) -> Vec<String> {
+        self.partitions().map(|(topic, partition)| folder_name(&topic.name, partition.index)).collect()
+    }
+
+    pub(crate) fn replicas_of(&self, name: &str) -> Vec<i32> {
+        let found = self.partitions().find(|(topic, it)| folder_name(&topic.name, it.index) == name);
+        found.map(|(_, partition)| partition.replicas.to_vec()).unwrap_or_default()
+    }
+
+    /// A partition that some broker has no replica of.
+    pub(crate) fn missing_replica(&self) -> Option<String> {
+        let (topic, it) = self.partitions().find(|(_, it)| it.replicas.len() < self.image().brokers.len())?;
+        Some(format!("{}-{} has only the replicas {:?}", topic.name, it.index, &*it.replicas))
+    }
+
+    /// A partition that has no leader, or a replica that could not lead it.
+    pub(crate) fn replica_out_of_sync(&self) -> Option<String> {
+        self.partitions().find_map(|(topic, it)| {
+            let ready: Vec<i32> = self.candidates(it).collect();
+            let is_whole = it.leader != NO_LEADER && ready.len() == it.replicas.len();
+            (!is_whole || it.recovery != LeaderRecovery::Recovered).then(|| {
+                let (name, leader, recovery) = (folder_name(&topic.name, it.index), it.leader, it.recovery);
+                format!("not every replica of {name} comes in sync: {ready:?}, leader {leader}, {recovery:?}")
+            })
+        })
+    }
+
+    fn partitions(&self) -> impl Iterator<Item = (&Topic, &Partition)> {
+        self.image().topics.iter().flat_map(|topic| topic.partitions().iter().map(move |it| (topic, it)))
     }
 
     /// Those who may lead, the preferred one first.
     pub(super) fn candidates(&self, partition: &Partition) -> impl Iterator<Item = i32> {
-        partition.replicas.iter().copied().filter(|id| {
-            let broker = &self.image().brokers[id];
-            partition.isr.contains(id) && broker.is_active() && broker.has_replica(partition)
-        })
+        partition
+            .replicas
+            .iter()
+            .copied()
+            .filter(|id| partition.isr.contains(id) && self.may_lead(partition, *id))
+    }
+
+    fn may_lead(&self, partition: &Partition, id: i32) -> bool {
+        let broker = &self.image().brokers[&id];
+        broker.is_active() && broker.has_replica(partition)
     }
 
     pub(crate) fn change_each(
         &mut self,
         change: impl Fn(&Self, &Partition) -> Option<PartitionChangeRecord>,
     ) {
-        let mut records = Vec::new();
-        for topic in self.image().topics.iter() {
-            for partition in topic.partitions() {
-                let placed =
-                    |it| PartitionChangeRecord { topic_id: topic.id, partition_id: partition.index, ..it };
-                records.extend(change(self, partition).map(placed).map(MetadataRecord::PartitionChange));
-            }
-        }
-        self.append(records);
+        self.change_some(|this, _, partition| change(this, partition));
+    }
+
+    pub(crate) fn change_some(
+        &mut self,
+        change: impl Fn(&Self, &Topic, &Partition) -> Option<PartitionChangeRecord>,
+    ) {
+        let records = self.partitions().filter_map(|(topic, partition)| {
+            let change = change(self, topic, partition)?;
+            let change =
+                PartitionChangeRecord { topic_id: topic.id, partition_id: partition.index, ..change };
+            Some(MetadataRecord::PartitionChange(change))
+        });
+        self.append(records.collect());
     }
 }

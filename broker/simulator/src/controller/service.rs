@@ -8,30 +8,35 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use cluster::controller::{AllocateProducerIds, Command, CreateTopics, Reply};
+use cluster::controller::{AllocateProducerIds, Command, CreateTopics, DeleteTopics, Reply};
 use protocol::api_key::ApiKey;
+use protocol::error_code::ErrorCode;
 use protocol::frame::{LENGTH_BYTES, RequestHead, frame_len, response_frame};
 use protocol::ids::Uuid;
 use protocol::messages::api_versions_response::ApiVersion;
+use protocol::messages::fetch_request::FetchPartition;
 use protocol::messages::fetch_response::{
-    FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+    FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData, SnapshotId,
 };
 use protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, ApiVersionsResponse, CreateTopicsRequest,
-    FetchRequest, FetchResponse, Message,
+    EnvelopeRequest, EnvelopeResponse, FetchRequest, FetchResponse, Message,
 };
 use protocol::primitives::Reader;
 use reactor::{Conn, host};
 use storage::disk::Class;
 
-use super::{ADDRESS, Controller, EPOCH, NODE_ID};
+use super::{ADDRESS, Controller, NODE_ID};
 use crate::client::within;
 
 /// What is asked of a controller here.
 const SERVED: &[ApiKey] = &[
     ApiKey::ApiVersions,
     ApiKey::Fetch,
+    ApiKey::FetchSnapshot,
+    ApiKey::Envelope,
     ApiKey::CreateTopics,
+    ApiKey::DeleteTopics,
     ApiKey::BrokerRegistration,
     ApiKey::BrokerHeartbeat,
     ApiKey::AlterPartition,
@@ -102,6 +107,22 @@ fn decide(controller: &mut Controller, head: &RequestHead<'_>, body: &mut Reader
     let version = head.version;
     match head.key {
         ApiKey::ApiVersions => framed(head, &versions()),
+        ApiKey::FetchSnapshot => framed(head, &controller.fetch_snapshot(&read(body, version))),
+        ApiKey::Envelope => {
+            let request = read::<EnvelopeRequest>(body, version).request_data;
+            let mut body = Reader::new(&request);
+            let inner = RequestHead::decode(&mut body).expect("a client's request");
+            let response_data = Some(decide(controller, &inner, &mut body).slice(LENGTH_BYTES..));
+            framed(head, &EnvelopeResponse { response_data, error_code: 0 })
+        }
+        ApiKey::DeleteTopics => {
+            match controller
+                .decide(Command::DeleteTopics(DeleteTopics { request: read(body, version), version }))
+            {
+                Reply::DeleteTopics(response) => framed(head, &response),
+                other => unreachable!("{other:?}"),
+            }
+        }
         ApiKey::BrokerRegistration => framed(head, &controller.register(read(body, version))),
         ApiKey::BrokerHeartbeat => framed(head, &controller.heartbeat(&read(body, version))),
         ApiKey::AlterPartition => framed(head, &controller.alter_partition(&read(body, version))),
@@ -127,6 +148,26 @@ fn decide(controller: &mut Controller, head: &RequestHead<'_>, body: &mut Reader
 }
 
 impl Controller {
+    fn read_log(&self, requested: &FetchPartition) -> PartitionData {
+        let current_leader = LeaderIdAndEpoch { leader_id: NODE_ID, leader_epoch: self.epoch };
+        let empty = PartitionData { current_leader, ..PartitionData::default() };
+        if requested.current_leader_epoch < self.epoch {
+            return PartitionData { error_code: ErrorCode::FENCED_LEADER_EPOCH.0, ..empty };
+        }
+        let empty =
+            PartitionData { high_watermark: self.end_offset, last_stable_offset: self.end_offset, ..empty };
+        if let Some(snapshot) = self.snapshot.as_ref().filter(|it| requested.fetch_offset < it.end_offset) {
+            let snapshot_id = SnapshotId { end_offset: snapshot.end_offset, epoch: snapshot.epoch };
+            return PartitionData { snapshot_id, ..empty };
+        }
+        let new = self.batches.iter().filter(|batch| batch.end_offset > requested.fetch_offset);
+        // Kafka: the first batch is whole, and a response may end anywhere behind it.
+        let bytes_max =
+            new.clone().next().map_or(0, |first| first.bytes.len()) + host().random() as usize % 4000;
+        let records: Vec<u8> = new.flat_map(|batch| batch.bytes.iter().copied()).take(bytes_max).collect();
+        PartitionData { records: Some(records.into()), ..empty }
+    }
+
     fn allocate_producer_ids(&mut self, request: &AllocateProducerIdsRequest) -> AllocateProducerIdsResponse {
         let &AllocateProducerIdsRequest { broker_id, broker_epoch } = request;
         let command = AllocateProducerIds { broker_id, broker_epoch };
@@ -152,7 +193,8 @@ async fn fetch(controller: &RefCell<Controller>, request: &FetchRequest) -> Fetc
     let asked = &request.topics[0].partitions[0];
     let grown = poll_fn(|context| {
         let mut controller = controller.borrow_mut();
-        if controller.end_offset > asked.high_watermark.max(asked.fetch_offset) {
+        let is_fenced = asked.current_leader_epoch < controller.epoch;
+        if is_fenced || controller.end_offset > asked.high_watermark.max(asked.fetch_offset) {
             return Poll::Ready(());
         }
         controller.waiting.push(context.waker().clone());
@@ -160,18 +202,7 @@ async fn fetch(controller: &RefCell<Controller>, request: &FetchRequest) -> Fetc
     });
     // That there is nothing new is an answer, too.
     let _ = within(Duration::from_millis(request.max_wait_ms.unsigned_abs().into()), grown).await;
-    let controller = controller.borrow();
-    let new = controller.batches.iter().filter(|batch| batch.end_offset > asked.fetch_offset);
-    // Kafka: the first batch is whole, and an answer may end anywhere behind it.
-    let bytes_max = new.clone().next().map_or(0, |first| first.bytes.len()) + host().random() as usize % 4000;
-    let records: Vec<u8> = new.flat_map(|batch| batch.bytes.iter().copied()).take(bytes_max).collect();
-    let partition = PartitionData {
-        high_watermark: controller.end_offset,
-        last_stable_offset: controller.end_offset,
-        current_leader: LeaderIdAndEpoch { leader_id: NODE_ID, leader_epoch: EPOCH },
-        records: Some(records.into()),
-        ..PartitionData::default()
-    };
+    let partition = controller.borrow().read_log(asked);
     let endpoint = NodeEndpoint {
         node_id: NODE_ID,
         host: ADDRESS.ip().to_string(),

@@ -1,5 +1,7 @@
 //! Stories that chance would seldom tell.
 
+use std::time::Duration;
+
 use cluster::metadata::{MetadataRecord, ResourceKind};
 use protocol::error_code::ErrorCode;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -17,8 +19,11 @@ use super::*;
 use crate::client::Client;
 use crate::clients::TOPIC;
 use crate::consumer::fetch_request;
+use crate::node::Crash;
 use crate::producer::produce_request;
 
+/// Long enough for sessions to end and brokers to come back.
+const PATIENCE: Duration = Duration::from_secs(300);
 const FIRST_SEGMENT: &str = "orders-0/00000000000000000000.log";
 
 impl Run {

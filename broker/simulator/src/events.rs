@@ -1,0 +1,175 @@
+//! A topic whose start moves: by DeleteRecords, mostly into the middle of a batch, and in some runs by retention.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::{
+    DeleteRecordsRequest, DeleteRecordsResponse, ListOffsetsRequest, ListOffsetsResponse,
+};
+use protocol::records::batch::batches;
+use storage::disk::memory::Random;
+
+use crate::client::{Client, passes, rest};
+use crate::consumer::{fetch_once, fetch_request, values};
+use crate::history::Value;
+use crate::leader_client::{ACKS_ALL, LeaderClient, Record};
+
+pub(crate) const EVENTS: &str = "events";
+
+/// What its writer was told. Each fact has the leader epoch in which it was acknowledged: an unclean election voids
+/// those of earlier epochs.
+#[derive(Default)]
+pub(crate) struct Events {
+    pub(crate) has_retention: bool,
+    acknowledged: RefCell<BTreeMap<i64, (Value, i32)>>,
+    /// The last acknowledged DeleteRecords.
+    deleted_before: Cell<(i64, i32)>,
+    /// The highest offset of any DeleteRecords that was sent.
+    requested_before: Cell<i64>,
+}
+
+/// What a consumer finds.
+pub(crate) struct EventLog {
+    start_offset: i64,
+    records: BTreeMap<i64, Value>,
+}
+
+const DELETE_RECORDS: i16 = 2;
+const LIST_OFFSETS: i16 = 6;
+const EARLIEST: i64 = -2;
+
+impl Events {
+    pub(crate) fn new(has_retention: bool) -> Self {
+        Self { has_retention, ..Self::default() }
+    }
+
+    pub(crate) async fn write(
+        self: Rc<Self>,
+        mut client: LeaderClient,
+        mut random: Random,
+        is_over: Rc<Cell<bool>>,
+    ) {
+        let mut number = 0;
+        while !is_over.get() {
+            let first = number;
+            number += 1 + random.below(6) as u32;
+            let values: Vec<Value> = (first..number).map(|number| Value { producer: 0, number }).collect();
+            let records: Vec<Record> = values.iter().map(|value| (None, Some(value.to_bytes()))).collect();
+            let acks = if random.one_in(3) { 1 } else { ACKS_ALL };
+            if let Some(base_offset) = client.produce(&records, acks).await
+                && acks == ACKS_ALL
+            {
+                let facts = values.iter().map(|value| (*value, client.leader_epoch));
+                self.acknowledged.borrow_mut().extend((base_offset..).zip(facts));
+                if random.one_in(6) {
+                    let end_offset = base_offset + values.len() as i64;
+                    self.delete_before(&mut client, (end_offset - random.below(12) as i64).max(0)).await;
+                }
+            }
+            rest(&mut random, 4).await;
+        }
+    }
+
+    async fn delete_before(&self, client: &mut LeaderClient, offset: i64) {
+        self.requested_before.set(self.requested_before.get().max(offset));
+        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
+        let topics = vec![DeleteRecordsTopic { name: EVENTS.to_owned(), partitions }];
+        let request = DeleteRecordsRequest { topics, timeout_ms: 2000 };
+        let error = |it: &DeleteRecordsResponse| it.topics[0].partitions[0].error_code;
+        if client.send(DELETE_RECORDS, &request, error).await.is_some() {
+            self.deleted_before.set((offset, client.leader_epoch));
+        }
+    }
+
+    /// Deleted records stay deleted, and no others are missing. `since_epoch`: of the last unclean election.
+    pub(crate) fn check(&self, log: &EventLog, since_epoch: i32) {
+        let (start_offset, (deleted_before, epoch)) = (log.start_offset, self.deleted_before.get());
+        assert!(
+            epoch < since_epoch || start_offset >= deleted_before,
+            "deleted records are back: {EVENTS} starts at {start_offset}, not at {deleted_before}"
+        );
+        assert!(
+            self.has_retention || start_offset <= self.requested_before.get(),
+            "{EVENTS} starts at {start_offset}, above every DeleteRecords"
+        );
+        for (offset, (value, epoch)) in self.acknowledged.borrow().range(start_offset..) {
+            let is_there = log.records.get(offset) == Some(value);
+            assert!(is_there || *epoch < since_epoch, "{EVENTS} has lost its record at {offset}");
+        }
+    }
+}
+
+impl EventLog {
+    /// From the leader's log start offset to its high watermark.
+    pub(crate) async fn read(brokers: &[SocketAddr]) -> io::Result<Self> {
+        let mut client = Client::connect_to_leader(brokers, (EVENTS, 0), &mut 0, "reader").await?;
+        let partitions = vec![ListOffsetsPartition { timestamp: EARLIEST, ..Default::default() }];
+        let topics = vec![ListOffsetsTopic { name: EVENTS.to_owned(), partitions }];
+        let request = ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() };
+        let response: ListOffsetsResponse = client.ask(LIST_OFFSETS, &request).await?;
+        let earliest = &response.topics[0].partitions[0];
+        passes(earliest.error_code)?;
+        let mut log = Self { start_offset: earliest.offset, records: BTreeMap::new() };
+        let mut position = log.start_offset;
+        loop {
+            let found = fetch_once(&mut client, &fetch_request((EVENTS, 0), position, 0)).await?;
+            // Retention may have moved the start meanwhile.
+            if found.error_code != 0 {
+                return Err(io::Error::other(format!("error {} at offset {position}", found.error_code)));
+            }
+            for batch in batches(found.records.as_deref().unwrap_or_default()).map_while(Result::ok) {
+                assert!(batch.base_offset() <= position, "{EVENTS} has a gap at {position}");
+                log.records.extend(values(&batch));
+                position = batch.next_offset();
+            }
+            if position >= found.high_watermark {
+                return Ok(log);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const VALUE: Value = Value { producer: 0, number: 9 };
+
+    /// In epoch 2, a record was acknowledged at offset 9 and those before 5 were deleted.
+    fn check(start_offset: i64, records: &[(i64, Value)], since_epoch: i32) {
+        let events = Events::new(false);
+        events.acknowledged.borrow_mut().insert(9, (VALUE, 2));
+        events.deleted_before.set((5, 2));
+        events.requested_before.set(5);
+        events.check(&EventLog { start_offset, records: records.iter().copied().collect() }, since_epoch);
+    }
+
+    #[test]
+    fn an_unclean_election_voids_earlier_acknowledgements() {
+        check(5, &[(9, VALUE)], 2);
+        check(0, &[], 3);
+    }
+
+    #[test]
+    #[should_panic(expected = "deleted records are back")]
+    fn a_start_that_falls_is_detected() {
+        check(4, &[(9, VALUE)], 0);
+    }
+
+    #[test]
+    #[should_panic(expected = "above every DeleteRecords")]
+    fn a_start_that_nobody_requested_is_detected() {
+        check(10, &[], 0);
+    }
+
+    #[test]
+    #[should_panic(expected = "lost its record at 9")]
+    fn a_lost_record_is_detected() {
+        check(5, &[], 2);
+    }
+}

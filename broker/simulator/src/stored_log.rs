@@ -1,0 +1,89 @@
+//! A replica as its segment files hold it, read without its broker.
+
+use std::collections::BTreeMap;
+
+use protocol::records::batch::batches;
+use storage::disk::memory::MemoryDisk;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct StoredLog {
+    /// By base offset.
+    batches: BTreeMap<i64, Vec<u8>>,
+    pub(crate) end_offset: i64,
+}
+
+/// What may differ between replicas of a topic, because each cleans up by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cleanup {
+    None,
+    /// Where the files start.
+    Delete,
+    /// Which records are left.
+    Compact,
+}
+
+impl StoredLog {
+    /// A directory that does not exist is an empty log.
+    pub(crate) fn read(disk: &MemoryDisk, directory: &str) -> Self {
+        let mut log = Self::default();
+        for path in disk.paths() {
+            let name = path.strip_prefix(directory).and_then(|rest| rest.strip_prefix('/'));
+            let base_offset = name.and_then(|name| name.strip_suffix(".log")?.parse::<i64>().ok());
+            let (Some(base_offset), Some(bytes)) = (base_offset, disk.contents(&path)) else { continue };
+            log.end_offset = log.end_offset.max(base_offset);
+            // The active segment ends with padding.
+            for batch in batches(&bytes).map_while(Result::ok).take_while(|it| it.verify_crc().is_ok()) {
+                log.end_offset = log.end_offset.max(batch.next_offset());
+                log.batches.insert(batch.base_offset(), batch.bytes().to_vec());
+            }
+        }
+        log
+    }
+
+    pub(crate) fn difference(&self, other: &Self, cleanup: Cleanup) -> Option<String> {
+        if self.end_offset != other.end_offset {
+            return Some(format!("they end at {} and {}", self.end_offset, other.end_offset));
+        }
+        let from = match cleanup {
+            Cleanup::None => 0,
+            Cleanup::Delete => self.first_offset().max(other.first_offset()),
+            Cleanup::Compact => return None,
+        };
+        let offsets = self.batches.range(from..).chain(other.batches.range(from..)).map(|(offset, _)| offset);
+        let first = offsets.filter(|offset| self.batches.get(offset) != other.batches.get(offset)).min()?;
+        Some(format!("their batches at offset {first} differ"))
+    }
+
+    fn first_offset(&self) -> i64 {
+        self.batches.keys().next().copied().unwrap_or(self.end_offset)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn log(batches: &[(i64, &str)]) -> StoredLog {
+        let batches = batches.iter().map(|(offset, bytes)| (*offset, bytes.as_bytes().to_vec())).collect();
+        StoredLog { batches, end_offset: 9 }
+    }
+
+    #[test]
+    fn replicas_may_differ_only_by_their_cleanup() {
+        let whole = log(&[(0, "a"), (3, "b"), (6, "c")]);
+        for (other, expected) in [
+            (whole.clone(), [false, false, false]),
+            (log(&[(3, "b"), (6, "c")]), [true, false, false]),
+            (log(&[(0, "a"), (6, "c")]), [true, true, false]),
+            (log(&[(0, "a"), (3, "B"), (6, "c")]), [true, true, false]),
+            (StoredLog::default(), [true, true, true]),
+        ] {
+            let differs = |cleanup| whole.difference(&other, cleanup).is_some();
+            assert_eq!(
+                [Cleanup::None, Cleanup::Delete, Cleanup::Compact].map(differs),
+                expected,
+                "{other:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! What happens to a cluster at random: failures, and what operators do.
+
+use std::time::Duration;
+
+use storage::format::METADATA_LOG;
+
+use super::Run;
+use crate::controller::{self, Controller};
+use crate::events::EVENTS;
+use crate::network::Ends;
+use crate::node::{Crash, DISK_BYTES};
+use crate::users::USERS;
+
+/// Long enough for the controller to fence a broker that is gone.
+const FENCING: Duration = Duration::from_secs(5);
+
+impl Run {
+    pub(super) fn something_happens(&mut self) {
+        let at = self.random.below(self.nodes.len() as u64) as usize;
+        let crash = if self.random.one_in(2) { Crash::Killed } else { Crash::PowerCut };
+        match self.random.below(28) {
+            0..3 => self.operate("other replicas lead", Controller::elect_anybody),
+            3..7 => self.nodes[at].crash(crash),
+            7 => {
+                let timeout = Duration::from_secs(self.random.below(40));
+                self.nodes[at].stop(timeout);
+            }
+            8 => self.nodes.iter_mut().for_each(|node| node.crash(crash)),
+            9..13 => self.cut_somewhere(at),
+            13 => {
+                let address = self.nodes[at].address.ip();
+                self.world.tell(format_args!("all connections of {address} break"));
+                self.world.break_connections(address);
+            }
+            14 => self.fill_disk(at),
+            15 => {
+                let offset_ms = self.random.below(7_200_000) as i64 - 3_600_000;
+                self.nodes[at].set_clock_offset_ms(offset_ms);
+            }
+            16 => self.operate("replicas are taken away", |it| it.take_replicas(at as i32 + 1)),
+            17 => self.operate("replicas are given back", Controller::give_replicas),
+            18..20 => self.elect_in_haste(),
+            20 => self.reassign_while_down(at),
+            21..23 => self.lose_files(at),
+            23 => self.elect_uncleanly(at),
+            24..26 => self.stop_controller(),
+            _ => self.operate("the controller takes a snapshot", Controller::take_snapshot),
+        }
+        self.go_on();
+        if self.random.one_in(2) {
+            self.heal();
+        }
+        if self.random.one_in(2) {
+            self.start_all();
+        }
+    }
+
+    /// Faster than brokers hear of it, and than answers come to what they asked before.
+    fn elect_in_haste(&mut self) {
+        for _ in 0..5 {
+            self.operate("other replicas lead", Controller::elect_anybody);
+            self.world.run_steps(self.random.below(400));
+        }
+    }
+
+    /// Between a broker and somebody else, one way or both ways.
+    fn cut_somewhere(&mut self, at: usize) {
+        let broker = self.nodes[at].address.ip();
+        let others = [
+            self.nodes[(at + 1) % 3].address.ip(),
+            self.nodes[(at + 2) % 3].address.ip(),
+            controller::ADDRESS.ip(),
+            self.clients.process.address,
+        ];
+        let other = others[self.random.below(4) as usize];
+        let ways = self.random.below(3);
+        self.world.tell(format_args!("{broker} is cut off from {other}, in {ways}"));
+        if ways != 0 {
+            self.world.cut(broker, other);
+        }
+        if ways != 1 {
+            self.world.cut(other, broker);
+        }
+    }
+
+    /// Sometimes for long enough that the broker has to act.
+    fn fill_disk(&mut self, at: usize) {
+        self.world.tell(format_args!("the disk of broker {} is full", at + 1));
+        self.nodes[at].disk.set_capacity(0);
+        if self.random.one_in(3) {
+            self.world.run_for(Duration::from_millis(self.random.below(10_000)));
+        }
+    }
+
+    /// The broker finds directories of replicas that it no longer has, and gets the replicas back later.
+    fn reassign_while_down(&mut self, at: usize) {
+        self.end_broker(at);
+        self.operate("replicas are taken away", |it| it.take_replicas(at as i32 + 1));
+        self.start(at);
+        self.world.run_for(Duration::from_millis(self.random.below(10_000)));
+    }
+
+    /// An operator replaces the disk or removes one directory, once the other brokers have everything that is on it.
+    fn lose_files(&mut self, at: usize) {
+        self.end_broker(at);
+        let id = at as i32 + 1;
+        if !self.world.run_until(FENCING, || self.controller.borrow().is_dispensable(id)) {
+            return;
+        }
+        let partitions = self.controller.borrow().partition_names();
+        match self.random.below(5) {
+            0..2 => self.nodes[at].replace_disk(),
+            2 => self.nodes[at].remove_directory(METADATA_LOG),
+            _ => {
+                let directory = &partitions[self.random.below(partitions.len() as u64) as usize];
+                self.nodes[at].remove_directory(directory);
+            }
+        }
+    }
+
+    /// A broker falls behind, the others go down, and it is elected. Only for topics whose checks allow for the loss.
+    fn elect_uncleanly(&mut self, at: usize) {
+        self.start_all();
+        self.nodes[at].crash(Crash::Killed);
+        self.world.run_for(FENCING + Duration::from_millis(self.random.below(3000)));
+        self.nodes.iter_mut().for_each(|node| node.crash(Crash::Killed));
+        self.start(at);
+        self.world.run_for(FENCING);
+        self.operate("an unclean election", |it| it.elect_uncleanly(&[EVENTS, USERS]));
+        self.world.run_for(Duration::from_millis(self.random.below(3000)));
+    }
+
+    /// By SIGTERM or by a kill.
+    fn end_broker(&mut self, at: usize) {
+        if self.random.one_in(2) {
+            self.nodes[at].stop(FENCING);
+        }
+        self.nodes[at].crash(Crash::Killed);
+    }
+
+    /// It stays down until [`Self::heal`].
+    pub(super) fn stop_controller(&mut self) {
+        if let Some(process) = self.controller_process.take() {
+            self.world.tell(format_args!("the controller is gone"));
+            process.kill(if self.random.one_in(2) { Ends::Closed } else { Ends::Silent });
+        }
+    }
+
+    /// Maybe for as long as a session lasts, and for some steps, so that what comes next comes in the midst of something.
+    fn go_on(&mut self) {
+        if self.random.one_in(3) {
+            self.world.run_for(Duration::from_millis(self.random.below(5000)));
+        }
+        self.world.run_steps(self.random.below(5000));
+    }
+
+    pub(super) fn heal(&mut self) {
+        self.world.heal_network();
+        self.nodes.iter().for_each(|node| node.disk.set_capacity(DISK_BYTES));
+        if self.controller_process.is_none() {
+            self.world.tell(format_args!("the controller is back"));
+            self.controller_process = Some(Controller::restart(&self.controller, &self.world));
+        }
+    }
+}

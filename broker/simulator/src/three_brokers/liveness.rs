@@ -1,0 +1,100 @@
+//! What has to come about within a bounded time once faults stop: clients finish, every request is answered, every
+//! replica is in sync and byte-equal, every transaction has ended, and nothing deleted is back.
+
+use std::time::Duration;
+
+use super::Run;
+use crate::controller::Controller;
+use crate::events::EVENTS;
+use crate::network::Ends;
+use crate::node::{Crash, Node};
+use crate::stored_log::{Cleanup, StoredLog};
+use crate::users::USERS;
+
+/// For each condition. Long enough for sessions, backoffs and TCP retransmissions to end.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
+
+impl Run {
+    /// Ends all faults and checks everything, then once more after all brokers have crashed.
+    pub(super) fn end(&mut self) {
+        self.heal();
+        // One that was told to stop would be gone in the midst of the checks.
+        self.nodes.iter_mut().filter(|node| node.is_stopping).for_each(|node| node.crash(Crash::Killed));
+        self.clients.finish();
+        self.world.tell(format_args!("all is well again"));
+        self.eventually(|run| {
+            run.start_all();
+            run.operate_quietly(Controller::give_replicas);
+            let missing = run.controller.borrow().missing_replica();
+            missing.or_else(|| (!run.clients.are_done()).then(|| "clients are stuck".to_owned()))
+        });
+        self.check();
+        self.eventually(|run| {
+            let broker = run.world.network().unanswered(run.clients.process.number)?;
+            Some(format!("a request to {broker} is never answered"))
+        });
+        let crash = if self.random.one_in(2) { Crash::Killed } else { Crash::PowerCut };
+        self.nodes.iter_mut().for_each(|node| node.crash(crash));
+        self.check();
+        self.clients.process.kill(Ends::Closed);
+        self.nodes.iter_mut().for_each(|node| node.crash(Crash::Killed));
+        self.stop_controller();
+    }
+
+    fn check(&mut self) {
+        self.start_all();
+        self.wait_for_all();
+        self.wait_until_whole();
+        self.eventually(|run| run.difference_between_replicas());
+        // A transaction that has not ended stops these readers.
+        self.nodes.iter().for_each(|node| self.clients.check(node.address));
+        let unclean_epoch = |topic| self.controller.borrow().unclean_epoch(topic);
+        self.clients.check_events(unclean_epoch(EVENTS));
+        let end_offset = StoredLog::read(&self.nodes[0].disk, &format!("{USERS}-0")).end_offset;
+        self.clients.check_users(end_offset, unclean_epoch(USERS));
+    }
+
+    /// Runs until there is no problem left.
+    fn eventually(&mut self, mut problem: impl FnMut(&mut Self) -> Option<String>) {
+        let until_ns = self.world.now_ns() + RECOVERY_TIMEOUT.as_nanos() as u64;
+        while let Some(problem) = problem(self) {
+            assert!(self.world.now_ns() < until_ns, "{problem}");
+            self.world.run_for(Duration::from_millis(200));
+        }
+    }
+
+    /// Every broker lets clients in.
+    pub(super) fn wait_for_all(&mut self) {
+        self.eventually(|run| {
+            run.start_all();
+            let at = run.nodes.iter().position(|node| !Node::is_open(node))?;
+            Some(format!("broker {} does not come back", at + 1))
+        });
+    }
+
+    pub(super) fn wait_until_whole(&self) {
+        let until_ns = self.world.now_ns() + RECOVERY_TIMEOUT.as_nanos() as u64;
+        loop {
+            let Some(problem) = self.controller.borrow().replica_out_of_sync() else { return };
+            assert!(self.world.now_ns() < until_ns, "{problem}");
+            self.world.run_for(Duration::from_millis(100));
+        }
+    }
+
+    fn difference_between_replicas(&self) -> Option<String> {
+        self.controller.borrow().partition_names().iter().find_map(|name| {
+            let cleanup = match name.rsplit_once('-') {
+                Some((EVENTS, _)) => Cleanup::Delete,
+                Some((USERS, _)) => Cleanup::Compact,
+                _ => Cleanup::None,
+            };
+            let replicas = self.controller.borrow().replicas_of(name);
+            let read = |id: &i32| (*id, StoredLog::read(&self.nodes[*id as usize - 1].disk, name));
+            let logs: Vec<(i32, StoredLog)> = replicas.iter().map(read).collect();
+            logs.iter().zip(logs.iter().cycle().skip(1)).find_map(|((one, log), (other, other_log))| {
+                let difference = log.difference(other_log, cleanup)?;
+                Some(format!("replicas {one} and {other} of {name} are in sync, but {difference}"))
+            })
+        })
+    }
+}
