@@ -3,9 +3,12 @@
 use super::failure::Failure;
 
 mod abort;
+mod commit;
 mod describe;
 mod hanging;
+mod history;
 mod list;
+mod recorded;
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -21,6 +24,8 @@ enum Command {
     Describe(describe::Arguments),
     /// Abort a producer's transaction and shut the producer out, or abort transactions that hang
     Abort(abort::Arguments),
+    /// Commit transactions that hang although their coordinator recorded a commit
+    Commit(commit::Arguments),
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -28,6 +33,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Command::List(arguments) => list::run(arguments),
         Command::Describe(arguments) => describe::run(arguments),
         Command::Abort(arguments) => abort::run(arguments),
+        Command::Commit(arguments) => commit::run(arguments),
     }
 }
 

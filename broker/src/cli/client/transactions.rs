@@ -3,13 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::describe_transactions_response::TransactionState;
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol::messages::*;
+use protocol::partitioner::partition_of_coordinator;
 
 use super::{Client, ClientError, To, Topic};
+use crate::config::transactions::TRANSACTIONS_TOPIC;
 
 /// A transactional id among others.
 #[derive(Clone, Debug)]
@@ -34,7 +38,16 @@ pub(crate) struct Open {
     pub(crate) last_ms: i64,
 }
 
+impl Open {
+    pub(crate) fn place(&self) -> String {
+        format!("{} [{}] from offset {}", self.topic, self.index, self.start_offset)
+    }
+}
+
 const TRANSACTION: i8 = 1;
+/// The last version of Fetch that names topics.
+const FETCH_BY_NAME: i16 = 12;
+const FETCH_BYTES_MAX: i32 = 4 << 20;
 
 /// Who only shuts others out has no transaction of its own.
 const FENCE_TIMEOUT_MS: i32 = 60_000;
@@ -61,6 +74,87 @@ impl Client {
         }
         ids.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(ids)
+    }
+
+    /// As [`Client::transactional_ids`], or an error if any could be missing: ListTransactions leaves out, without a
+    /// word, the ids of a partition that has no coordinator and those that the caller may not see.
+    pub(crate) fn all_transactional_ids(&mut self) -> Result<Vec<ListedId>, ClientError> {
+        let before = self.check_coordinators()?;
+        let ids = self.transactional_ids(None)?;
+        if self.check_coordinators()? != before {
+            let what = format!("a coordinator moved while {TRANSACTIONS_TOPIC} was listed");
+            return Err(ClientError::Refused { what, code: ErrorCode::NOT_COORDINATOR, message: None });
+        }
+        Ok(ids)
+    }
+
+    /// None if no transaction was ever begun.
+    pub(crate) fn transactions_topic(&mut self) -> Result<Option<Topic>, ClientError> {
+        match self.topic(TRANSACTIONS_TOPIC, super::Missing::Fails) {
+            Err(ClientError::NoSuchTopic(_)) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Asks each partition's coordinator about an id that would be its own. Returns their leader epochs.
+    fn check_coordinators(&mut self) -> Result<Vec<i32>, ClientError> {
+        let Some(topic) = self.transactions_topic()? else { return Ok(Vec::new()) };
+        let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+        let mut probes = BTreeMap::new();
+        for id in (0_u64..).map(|number| format!("millstream-probe-{number}")) {
+            if probes.len() == topic.partitions.len() {
+                break;
+            }
+            probes.entry(partition_of_coordinator(&id, count)).or_insert(id);
+        }
+        for (index, id) in probes {
+            let what = || {
+                format!("cannot tell what hangs without the coordinator of {TRANSACTIONS_TOPIC} [{index}]")
+            };
+            let code = ErrorCode::LEADER_NOT_AVAILABLE;
+            let leader = topic.leader(index).map_err(|_| ClientError::Refused {
+                what: what(),
+                code,
+                message: None,
+            })?;
+            let request = DescribeTransactionsRequest { transactional_ids: vec![id] };
+            let answer: DescribeTransactionsResponse = self.ask(To::Node(leader), &request, i16::MAX)?;
+            match answer.transaction_states.first().map(|it| ErrorCode(it.error_code)) {
+                Some(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND) => {}
+                code => ClientError::check(code.unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR).0, None, what)?,
+            }
+        }
+        Ok(topic.partitions.iter().map(|partition| partition.leader_epoch).collect())
+    }
+
+    /// Batches from an offset on, committed or not, and the high watermark.
+    pub(crate) fn batches_from(
+        &mut self,
+        leader: i32,
+        (topic, index): (&str, i32),
+        fetch_offset: i64,
+    ) -> Result<(Bytes, i64), ClientError> {
+        let partition_max_bytes = FETCH_BYTES_MAX;
+        let partition =
+            FetchPartition { partition: index, fetch_offset, partition_max_bytes, ..Default::default() };
+        let request = FetchRequest {
+            max_bytes: FETCH_BYTES_MAX,
+            session_epoch: -1,
+            topics: vec![FetchTopic {
+                topic: topic.to_owned(),
+                partitions: vec![partition],
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let answer: FetchResponse = self.ask(To::Node(leader), &request, FETCH_BY_NAME)?;
+        let what = || format!("cannot read {topic} [{index}]");
+        ClientError::check(answer.error_code, None, what)?;
+        let found = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        let code = ErrorCode::UNKNOWN_SERVER_ERROR;
+        let found = found.ok_or_else(|| ClientError::Refused { what: what(), code, message: None })?;
+        ClientError::check(found.error_code, None, what)?;
+        Ok((found.records.unwrap_or_default(), found.high_watermark))
     }
 
     /// None if its coordinator knows no such id.
@@ -123,13 +217,13 @@ impl Client {
     }
 
     /// Writes the end that nobody else will write.
-    pub(crate) fn abort_in_partition(&mut self, open: &Open) -> Result<(), ClientError> {
+    pub(crate) fn end_in_partition(&mut self, open: &Open, is_commit: bool) -> Result<(), ClientError> {
         let topics =
             vec![WritableTxnMarkerTopic { name: open.topic.clone(), partition_indexes: vec![open.index] }];
         let marker = WritableTxnMarker {
             producer_id: open.producer_id,
             producer_epoch: open.producer_epoch,
-            transaction_result: false,
+            transaction_result: is_commit,
             topics,
             coordinator_epoch: open.coordinator_epoch,
             ..Default::default()

@@ -18,6 +18,9 @@ pub(crate) struct Arguments {
     brokers: Brokers,
     #[command(flatten)]
     hanging: Hanging,
+    /// Also abort those of which the coordinator recorded a commit; their records are lost
+    #[arg(long, requires = "hanging")]
+    force: bool,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -34,15 +37,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             Err(error) => failures.push(error),
         }
     }
-    if arguments.hanging.hanging {
-        for open in arguments.hanging.find(&mut client)? {
-            let place = format!("{} [{}] from offset {}", open.topic, open.index, open.start_offset);
-            match client.retry(|client| client.abort_in_partition(&open)) {
-                Ok(()) => output.line(&format!("{place} aborted"))?,
-                Err(error) => failures.push(error),
-            }
-        }
-    }
     output.flush()?;
-    all_told(failures)
+    all_told(failures)?;
+    if arguments.hanging.hanging {
+        arguments.hanging.end(&mut client, false, arguments.force)?;
+    }
+    Ok(())
 }

@@ -3,8 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use super::history::History;
+use super::recorded::Recorded;
 use crate::cli::client::transactions::{Open, now_ms};
 use crate::cli::client::{Client, ClientError, Missing};
+use crate::cli::failure::Failure;
+use crate::cli::output::Output;
 
 #[derive(clap::Args)]
 pub(super) struct Hanging {
@@ -34,7 +38,7 @@ impl Hanging {
         if found.is_empty() {
             return Ok(found);
         }
-        let ids = client.retry(|client| client.transactional_ids(None))?;
+        let ids = client.retry(Client::all_transactional_ids)?;
         let ids: BTreeMap<i64, String> = ids.into_iter().map(|it| (it.producer_id, it.id)).collect();
         let mut hanging = Vec::new();
         for open in found {
@@ -51,4 +55,61 @@ impl Hanging {
         }
         Ok(hanging)
     }
+
+    /// Ends those for which that agrees with what their coordinators recorded; with `force`, all.
+    pub(super) fn end(&self, client: &mut Client, is_commit: bool, force: bool) -> Result<(), Failure> {
+        let found = self.find(client)?;
+        let history = if force || found.is_empty() { None } else { Some(History::read(client, &found)?) };
+        let (mut output, mut failures) = (Output::stdout(), Vec::new());
+        for open in &found {
+            let recorded = history.as_ref().map(|history| history.of(open));
+            if let Some(objection) = recorded.and_then(|recorded| objection(open, recorded, is_commit)) {
+                failures.push(objection);
+                continue;
+            }
+            match client.retry(|client| client.end_in_partition(open, is_commit)) {
+                Ok(()) if is_commit => output.line(&format!("{} committed", open.place()))?,
+                Ok(()) => output.line(&format!("{} aborted", open.place()))?,
+                Err(error) => failures.push(error.into()),
+            }
+        }
+        output.flush()?;
+        let Some(last) = failures.pop() else { return Ok(()) };
+        for failure in failures {
+            failure.report();
+        }
+        Err(last)
+    }
+}
+
+/// A commit needs proof. An abort is the usual end of what nobody knows, and needs only that no commit is on record.
+fn objection(open: &Open, recorded: Recorded, is_commit: bool) -> Option<Failure> {
+    const CHOOSE: &str = "one marker decides all these records: with --force, `transaction commit` shows them all to \
+                          consumers and `transaction abort` drops them all";
+    let Recorded { commits, aborts, is_complete, is_in_progress } = recorded;
+    let (why, next) = match is_commit {
+        _ if is_in_progress => {
+            ("its producer has begun another transaction there".to_owned(), "stop the producer and try again")
+        }
+        _ if commits > 0 && aborts > 0 => {
+            (format!("it spans {commits} committed and {aborts} aborted transactions"), CHOOSE)
+        }
+        true if commits > 0 && is_complete => return None,
+        false if commits == 0 => return None,
+        true if aborts > 0 => (
+            "the coordinator recorded an abort".to_owned(),
+            "`millstream transaction abort --hanging` ends it",
+        ),
+        false if is_complete => (
+            "the coordinator recorded a commit".to_owned(),
+            "`millstream transaction commit --hanging` ends it",
+        ),
+        _ => (
+            format!(
+                "the coordinator's log does not tell how all of it ended ({commits} commits are on record)"
+            ),
+            CHOOSE,
+        ),
+    };
+    Some(Failure::failed(format!("{} is left open: {why}", open.place())).next(next))
 }

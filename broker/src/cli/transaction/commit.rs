@@ -1,0 +1,27 @@
+//! `millstream transaction commit`.
+
+use super::hanging::Hanging;
+use crate::cli::client::{Brokers, Client};
+use crate::cli::failure::Failure;
+
+#[derive(clap::Args)]
+#[command(after_help = "Examples:
+  millstream transaction commit --hanging
+  millstream transaction commit --hanging --topic orders --silent-for 60")]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    brokers: Brokers,
+    #[command(flatten)]
+    hanging: Hanging,
+    /// Commit without proof from the coordinator's log; records of aborted transactions may become visible
+    #[arg(long, requires = "topic")]
+    force: bool,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    if !arguments.hanging.hanging {
+        let usage = Failure::usage("only its producer can commit a transaction that is in progress");
+        return Err(usage.next("add --hanging to commit those that no coordinator will end"));
+    }
+    arguments.hanging.end(&mut Client::connect(&arguments.brokers)?, true, arguments.force)
+}
