@@ -54,10 +54,7 @@ pub(crate) fn handle(
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED.0;
         return header.reply(&AddPartitionsToTxnResponse { error_code, ..Default::default() });
     }
-    if is_of_client
-        && !rights.are_all()
-        && let Some(denied) = denied(&shard, rights, &transactions[0])
-    {
+    if is_of_client && let Some(denied) = denied(&shard, rights, &transactions[0]) {
         let topics = transactions.into_iter().flat_map(|it| it.topics).collect();
         let results_by_topic_v3_and_below = by_topic(topics, denied);
         return header

@@ -72,7 +72,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<InitPr
         let answer = match shard.next_producer_id().await {
             Ok(producer_id) => InitProducerIdResponse { producer_id, ..InitProducerIdResponse::default() },
             Err(error) => {
-                tracing::error!(%error, "producer ids cannot be allocated");
+                tracing::debug!(%error, "producer ids cannot be allocated");
                 refused(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
             }
         };

@@ -126,9 +126,7 @@ fn fetch(
         }
         if asks_for_all {
             let rights = shard.rights(&caller, ApiKey::OffsetFetch);
-            fetched.topics.retain(|it| {
-                it.name.is_empty() || rights.show(Operation::Describe, Resource::topic(&it.name))
-            });
+            fetched.topics.retain(|it| rights.show(Operation::Describe, Resource::topic(&it.name)));
         }
         fetched
     })

@@ -75,10 +75,19 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<TxnOff
     if offsets.topics.is_empty() {
         return header.reply(&answer(refused));
     }
-    let Some(partition) = shard.partition_of::<Groups>(&offsets.group_id) else {
-        let topics = offsets.topics.into_iter().map(|topic| refused_topic(topic, ErrorCode::NOT_COORDINATOR));
-        merge(&mut refused, topics.collect());
-        return header.reply(&answer(refused));
+    let partition = match offsets.group_id.is_empty() {
+        true => Err(ErrorCode::INVALID_GROUP_ID),
+        false => shard.partition_of::<Groups>(&offsets.group_id).ok_or(ErrorCode::NOT_COORDINATOR),
+    };
+    let partition = match partition {
+        Ok(partition) => partition,
+        Err(error) => {
+            merge(
+                &mut refused,
+                offsets.topics.into_iter().map(|topic| refused_topic(topic, error)).collect(),
+            );
+            return header.reply(&answer(refused));
+        }
     };
     let failed = offsets.topics.clone();
     let commit = Commit { id, producer, version: header.version, asker, offsets };
