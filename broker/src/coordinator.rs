@@ -1,8 +1,10 @@
 //! Runs the machine of one partition of an internal topic: decide, append, apply, and answer when it is durable.
 //!
 //! What was decided is applied in the turn in which it is appended, so the next command meets it, durable or not. No
-//! answer goes out before all is durable that it may rest on. If the log fails, the machine is dropped whole and read
-//! anew, and clients find their coordinator again, as they do when another broker takes over.
+//! answer goes out before all is durable that it rests on; the machine says how much that is.
+//!
+//! If the log fails, the machine is dropped whole and read anew, and clients find their coordinator again, as they do
+//! when another broker takes over.
 
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeMap;
@@ -11,28 +13,26 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::machine::{Answer, Decision, Machine, Moment, ProducerEpoch, Ticket, Timestamp, Uptime};
+use cluster::machine::{Answer, Decision, Machine, Moment, Ticket, Timestamp, Uptime};
 use cluster::metadata::Image;
 use protocol::error_code::ErrorCode;
-use protocol::primitives::EncodeError;
-use protocol::records::batch::BatchHeader;
-use protocol::records::builder::{BatchBuilder, BatchFull};
 use reactor::host;
-use storage::Error;
 use storage::disk::{Class, LocalFuture};
-use storage::log::{AppendError, Log};
+use storage::log::Log;
 
+use crate::log_limit::LogLimit;
 use crate::partition::Partition;
-use crate::partition::append::refusal_code;
-use crate::partition::transactions::Marker;
-use crate::patience::{now_ms, within};
+use crate::partition::transactions::{MARKER_TIMEOUT, Marker};
+use crate::patience::{before, now_ms, within};
 use crate::promise::{Promise, promise};
 
 mod loading;
 mod member_clock;
+mod ready;
 mod resting;
 
 use member_clock::MemberClock;
+use ready::{NotWritten, Ready};
 use resting::Resting;
 
 /// A command, once the request has its ticket.
@@ -57,11 +57,6 @@ enum State<M> {
     Closed,
 }
 
-struct Ready<M> {
-    machine: M,
-    log: Rc<Log>,
-}
-
 /// One partition's machine and those who wait for it.
 pub(crate) struct Coordinator<M: Machine> {
     partition: Rc<Partition>,
@@ -76,10 +71,17 @@ pub(crate) struct Coordinator<M: Machine> {
     /// When the clock's next command is due, if ever.
     wakes_at: Cell<Option<Uptime>>,
     clock: MemberClock,
+    generation: Cell<u64>,
+    failure_log: LogLimit,
 }
 
 /// While a disk has no room nothing is decided; how soon the clock tries again.
 const RETRY: Duration = Duration::from_secs(1);
+
+/// How long a request waits for the log to be read, and how many may.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(10);
+const WAITING_MAX: usize = 50_000;
+const LOADING: ErrorCode = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS;
 
 /// Clients find out where their coordinator is now.
 const LOST: ErrorCode = ErrorCode::NOT_COORDINATOR;
@@ -104,6 +106,8 @@ impl<M: Machine + 'static> Coordinator<M> {
             parked: RefCell::default(),
             wakes_at: Cell::default(),
             clock: MemberClock::default(),
+            generation: Cell::default(),
+            failure_log: LogLimit::default(),
         });
         coordinator.load();
         coordinator
@@ -112,12 +116,45 @@ impl<M: Machine + 'static> Coordinator<M> {
     /// Answers when what is decided is durable; a request that waits for others, when they have come. Questions are
     /// decided in the order in which they are asked.
     pub(crate) fn ask(self: &Rc<Self>, question: Question<M>) -> LocalFuture<'static, Answered<M>> {
-        if let State::Loading(waiting) | State::Resting(_, waiting) = &mut *self.state.borrow_mut() {
-            let (this, (promise, promised)) = (self.clone(), promise());
-            waiting.push(Box::new(move || promise.fulfil(this.answer(question))));
-            return Box::pin(async move { promised.await.await });
+        self.when_ready(LOAD_TIMEOUT, LOADING, |this| this.answer(question, this.patience))
+    }
+
+    /// As [`Coordinator::ask`], for the broker's own questions, whose answers are given only once. After an error the
+    /// question was not decided, or the machine was dropped.
+    pub(crate) fn ask_without_deadline(
+        self: &Rc<Self>,
+        question: Question<M>,
+    ) -> LocalFuture<'static, Answered<M>> {
+        self.when_ready(LOAD_TIMEOUT, LOADING, |this| this.answer(question, None))
+    }
+
+    /// Runs `work` now, or when the machine is loaded. After the timeout it is `late`, and never run.
+    fn when_ready<T: 'static>(
+        self: &Rc<Self>,
+        timeout: Duration,
+        late: ErrorCode,
+        work: impl FnOnce(&Rc<Self>) -> LocalFuture<'static, Result<T, ErrorCode>> + 'static,
+    ) -> LocalFuture<'static, Result<T, ErrorCode>> {
+        let mut state = self.state.borrow_mut();
+        let (State::Loading(waiting) | State::Resting(_, waiting)) = &mut *state else {
+            drop(state);
+            return work(self);
+        };
+        if waiting.len() >= WAITING_MAX {
+            return Box::pin(ready_now(Err(late)));
         }
-        self.answer(question)
+        let (this, (promise, promised)) = (self.clone(), promise());
+        let deadline_ns = host().now_ns() + timeout.as_nanos() as u64;
+        waiting.push(Box::new(move || promise.fulfil((host().now_ns() < deadline_ns).then(|| work(&this)))));
+        let this = self.clone();
+        Box::pin(async move {
+            let Some(begun) = before(deadline_ns, promised).await.flatten() else {
+                this.partition.home().metrics.coordinators.timeouts.add(1);
+                this.warn("the partition is still being loaded");
+                return Err(late);
+            };
+            begun.await
+        })
     }
 
     /// Tells the machine something that nobody waits for.
@@ -134,34 +171,33 @@ impl<M: Machine + 'static> Coordinator<M> {
         self: &Rc<Self>,
         marker: Marker,
     ) -> LocalFuture<'static, Result<(), ErrorCode>> {
-        if let State::Loading(waiting) | State::Resting(_, waiting) = &mut *self.state.borrow_mut() {
-            let (this, (promise, promised)) = (self.clone(), promise());
-            waiting.push(Box::new(move || promise.fulfil(this.end_now(marker))));
-            return Box::pin(async move { promised.await.await });
-        }
-        self.end_now(marker)
+        self.when_ready(MARKER_TIMEOUT, ErrorCode::REQUEST_TIMED_OUT, move |this| this.end_now(marker))
     }
 
     fn end_now(self: &Rc<Self>, marker: Marker) -> LocalFuture<'static, Result<(), ErrorCode>> {
         let mut state = self.state.borrow_mut();
         let State::Ready(ready) = &mut *state else { return Box::pin(ready_now(Err(NOT_LED))) };
-        let appended = match self.partition.append_marker(&ready.log, &marker) {
-            Ok(appended) => appended,
-            Err(error) => return Box::pin(ready_now(Err(refusal_code(&error)))),
+        let replication = match self.partition.append_marker(&ready.log, &marker) {
+            Ok(replication) => replication,
+            Err(error) => return Box::pin(ready_now(Err(error))),
         };
-        ready.machine.end_transaction(marker.producer.producer_id, marker.is_commit);
+        ready.end_transaction(&self.partition, &marker);
         let (this, log) = (self.clone(), ready.log.clone());
-        // Order: asked in the turn of the append, or the offsets could be another batch's by then.
-        let durable = self.partition.kept(&log, appended.last_offset + 1);
         Box::pin(async move {
-            match durable.await {
-                Ok(()) => Ok(()),
-                Err(error) => {
-                    this.lost(&log, &error.into());
-                    Err(NOT_LED)
-                }
-            }
+            replication.await.ok_or(ErrorCode::REQUEST_TIMED_OUT)?.map_err(|error| {
+                this.lost(&log, &error.into());
+                NOT_LED
+            })
         })
+    }
+
+    /// Changes whenever the machine is dropped.
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.get()
+    }
+
+    pub(crate) fn leader_epoch(&self) -> i32 {
+        self.partition.leader_epoch.get()
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -175,7 +211,11 @@ impl<M: Machine + 'static> Coordinator<M> {
         }
     }
 
-    fn answer(self: &Rc<Self>, question: Question<M>) -> LocalFuture<'static, Answered<M>> {
+    fn answer(
+        self: &Rc<Self>,
+        question: Question<M>,
+        patience: Option<Duration>,
+    ) -> LocalFuture<'static, Answered<M>> {
         let ticket = Ticket(self.next_ticket.get());
         self.next_ticket.set(ticket.0 + 1);
         let (mut answers, end_offset) = match self.decide(question(ticket)) {
@@ -186,14 +226,14 @@ impl<M: Machine + 'static> Coordinator<M> {
             answers.iter().position(|answer| answer.ticket == ticket).map(|at| answers.remove(at).reply);
         self.give(answers, end_offset);
         if let Some(reply) = own {
-            return self.once_durable(reply, end_offset);
+            return self.once_durable(reply, end_offset, patience);
         }
         let (promise, promised) = promise();
         self.parked.borrow_mut().insert(ticket, promise);
         let this = self.clone();
         Box::pin(async move {
             let (reply, end_offset) = promised.await?;
-            this.once_durable(reply, end_offset).await
+            this.once_durable(reply, end_offset, patience).await
         })
     }
 
@@ -205,33 +245,43 @@ impl<M: Machine + 'static> Coordinator<M> {
         }
         let mut state = self.state.borrow_mut();
         let State::Ready(ready) = &mut *state else { return Err(LOST) };
-        let Ready { machine, log } = &mut **ready;
-        let (now, transaction) = (self.now(log), M::transaction_of(&command));
+        if M::needs_replicas(&command) && !self.partition.has_enough_in_sync() {
+            self.partition.home().metrics.coordinators.writes_refused.add(1);
+            self.warn("fewer replicas are in sync than min.insync.replicas");
+            return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
+        }
+        let (now, transaction) = (self.now(&ready.log), M::transaction_of(&command));
         // Order: refused before it is decided, as above. Its transaction was ended meanwhile, or another has taken its place.
-        if transaction.is_some_and(|producer| is_replaced(log, producer)) {
+        if transaction.is_some_and(|producer| ready.is_replaced(producer)) {
             return Err(ErrorCode::INVALID_PRODUCER_EPOCH);
         }
-        let Decision { records, reply } = machine.decide(command, &self.image.borrow(), now);
-        let written = append::<M>(&self.partition, log, &records, transaction, now.wall);
-        if let Err(error) = written {
-            let log = log.clone();
+        let depends_on = ready.depends_on(&self.partition, &command);
+        let Decision { records, reply } = ready.machine.decide(command, &self.image.borrow(), now);
+        if let Err(error) = ready.write(&self.partition, &records, transaction, now.wall) {
+            let log = ready.log.clone();
             drop(state);
             self.lost(&log, &error);
             return Err(LOST);
         }
-        for record in &records {
-            match transaction {
-                Some(producer) => machine.apply_pending(record, producer.producer_id),
-                None => machine.apply(record),
-            }
-        }
-        let (end_offset, deadline) = (log.end_offset(), machine.deadline());
+        let end_offset = if records.is_empty() { depends_on } else { ready.log.end_offset() };
+        let deadline = ready.machine.deadline();
         drop(state);
         self.wake_at(deadline, now.uptime);
         Ok((reply, end_offset))
     }
 
-    fn once_durable(self: &Rc<Self>, reply: M::Reply, end_offset: i64) -> LocalFuture<'static, Answered<M>> {
+    fn warn(&self, cause: &str) {
+        if let Some(suppressed) = self.failure_log.admit(host().now_ns()) {
+            tracing::warn!(partition = %self.partition.dir(), cause, suppressed, "requests for {} fail", M::SUBJECT);
+        }
+    }
+
+    fn once_durable(
+        self: &Rc<Self>,
+        reply: M::Reply,
+        end_offset: i64,
+        patience: Option<Duration>,
+    ) -> LocalFuture<'static, Answered<M>> {
         let log = match &*self.state.borrow() {
             State::Ready(ready) => ready.log.clone(),
             // It is flushed before it is closed.
@@ -243,8 +293,11 @@ impl<M: Machine + 'static> Coordinator<M> {
         }
         // Order: asked in the turn of the append, or the offsets could be another batch's by then.
         let (this, durable) = (self.clone(), self.partition.kept(&log, end_offset));
-        let waits = Waits { coordinator: self.clone(), number: self.clock.begin_wait(end_offset, now_ms()) };
-        let patience = self.patience.filter(|_| !self.partition.is_alone());
+        let waits = M::PAUSES_IN_STALLS.then(|| Waits {
+            coordinator: self.clone(),
+            number: self.clock.begin_wait(end_offset, now_ms()),
+        });
+        let patience = patience.filter(|_| !self.partition.is_alone());
         Box::pin(async move {
             let durable = match patience {
                 Some(patience) => within(patience, durable).await,
@@ -255,7 +308,11 @@ impl<M: Machine + 'static> Coordinator<M> {
             match durable {
                 Some(Ok(())) => Ok(reply),
                 // Kafka: another broker may have taken over that this one does not hear of, so clients look for it.
-                None => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
+                None => {
+                    this.partition.home().metrics.coordinators.timeouts.add(1);
+                    this.warn("a write was not replicated in time");
+                    Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)
+                }
                 Some(Err(error)) => {
                     this.lost(&log, &error.into());
                     Err(LOST)
@@ -289,12 +346,18 @@ impl<M: Machine + 'static> Coordinator<M> {
     /// Whoever waits is sent away, and nothing more is decided.
     pub(crate) fn close(&self) {
         let before = self.state.replace(State::Closed);
+        self.end_generation();
+        if let State::Loading(waiting) | State::Resting(_, waiting) = before {
+            waiting.into_iter().for_each(|ask| ask());
+        }
+    }
+
+    /// The machine is dropped, so nothing will answer the requests that it parked.
+    fn end_generation(&self) {
+        self.generation.set(self.generation.get() + 1);
         self.wakes_at.set(None);
         for (_, promise) in self.parked.take() {
             promise.fulfil(Err(LOST));
-        }
-        if let State::Loading(waiting) | State::Resting(_, waiting) = before {
-            waiting.into_iter().for_each(|ask| ask());
         }
     }
 
@@ -387,50 +450,4 @@ impl<M: Machine> Drop for Waits<M> {
     fn drop(&mut self) {
         self.coordinator.clock.end_wait(self.number);
     }
-}
-
-/// Why what was decided is not in the log.
-#[derive(Clone, Debug, thiserror::Error)]
-enum NotWritten {
-    #[error("{0}")]
-    Log(#[from] AppendError),
-    #[error("{0}")]
-    Lost(#[from] Error),
-    /// Machines let nothing so large or so long come to this; it must not end the broker.
-    #[error("a record has no form: {0}")]
-    Record(#[from] EncodeError),
-    #[error("{0}")]
-    Batch(#[from] BatchFull),
-}
-
-/// Whether the log knows a newer epoch of a producer.
-fn is_replaced(log: &Log, producer: ProducerEpoch) -> bool {
-    log.producers().get(producer.producer_id).is_some_and(|known| known.epoch > producer.epoch)
-}
-
-/// Appends records as one batch: all of it is kept, or nothing.
-fn append<M: Machine>(
-    partition: &Rc<Partition>,
-    log: &Rc<Log>,
-    records: &[M::Record],
-    transaction: Option<ProducerEpoch>,
-    now: Timestamp,
-) -> Result<(), NotWritten> {
-    if records.is_empty() {
-        return Ok(());
-    }
-    let plain = BatchHeader::default();
-    let header = transaction.map_or(plain, |ProducerEpoch { producer_id, epoch }| BatchHeader {
-        transactional: true,
-        producer_id,
-        producer_epoch: epoch,
-        ..plain
-    });
-    let mut batch = BatchBuilder::new(header);
-    for record in records {
-        let record = M::to_bytes(record)?;
-        batch.append(now.0, Some(&record.key), record.value.as_deref(), &[])?;
-    }
-    partition.append_own(log, &batch.build()?)?;
-    Ok(())
 }

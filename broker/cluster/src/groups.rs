@@ -22,8 +22,13 @@ mod record;
 mod settings;
 pub mod subscription;
 mod sweep;
+mod taken_names;
+#[cfg(test)]
+mod tests;
 mod timers;
 mod turn;
+mod unreplicated;
+mod unserved;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +42,7 @@ use protocol::messages::{
 };
 use protocol::primitives::EncodeError;
 
-use crate::machine::{Decision, KeyValue, Machine, Moment, ProducerEpoch, Uptime};
+use crate::machine::{Decision, KeyValue, Machine, Moment, ProducerEpoch, Uptime, Write};
 use crate::metadata::Image;
 pub use command::{Answer, Asked, Client, Command, FetchOffsets, Reply, TransactionalCommit};
 use consumer::ConsumerGroup;
@@ -51,6 +56,8 @@ use sweep::Sweep;
 use timers::{Timer, Timers};
 pub use turn::Tally;
 use turn::Turn;
+use unreplicated::Unreplicated;
+use unserved::UnservedGroups;
 use watch::Watch;
 
 /// The groups of one partition.
@@ -66,6 +73,8 @@ pub struct Groups {
     /// Where transactions that are not over have offsets.
     in_transaction: BTreeMap<i64, BTreeSet<Name>>,
     tally: Tally,
+    unreplicated: Unreplicated,
+    unserved: UnservedGroups,
 }
 
 /// How much there is of everything; for metrics.
@@ -101,6 +110,7 @@ macro_rules! turn {
             timers: &mut $machine.timers,
             watch: &mut $machine.watch,
             tally: &mut $machine.tally,
+            unserved: &$machine.unserved,
             records: Vec::new(),
             answers: Vec::new(),
         }
@@ -127,10 +137,15 @@ impl Machine for Groups {
             offsets: 0,
             in_transaction: BTreeMap::new(),
             tally: Tally::default(),
+            unreplicated: Unreplicated::default(),
+            unserved: UnservedGroups::default(),
         }
     }
 
     fn decide(&mut self, command: Command, image: &Image, now: Moment) -> Decision<GroupRecord, Vec<Answer>> {
+        if let Some(refusal) = taken_names::refusal(&self.unserved, &command) {
+            return Decision::answer(vec![refusal]);
+        }
         let released = if command == Command::Tick { self.deletions.release() } else { None };
         match released.or_else(|| self.deletions.hold(command)) {
             Some(command) => self.decide_now(command, image, now),
@@ -143,6 +158,8 @@ impl Machine for Groups {
             GroupRecord::OffsetCommit(said) => self.apply_offset(&said.key, said.value.as_ref()),
             GroupRecord::GroupMetadata(said) => match &said.value {
                 Some(value) => {
+                    // A group that took the name before names were protected goes on being served.
+                    self.unserved.release(&said.key.group);
                     let group = entry(&mut self.groups, &said.key.group);
                     match &mut group.kind {
                         Kind::Classic(classic) => classic.apply(value),
@@ -172,6 +189,35 @@ impl Machine for Groups {
                 group.offsets.end_transaction(producer_id, is_committed);
                 self.offsets = self.offsets + group.offsets.len() - before;
             }
+        }
+    }
+
+    fn apply_unknown(&mut self, key: &[u8], is_tombstone: bool) {
+        self.unserved.apply(key, is_tombstone);
+    }
+
+    fn warning(&self) -> Option<String> {
+        self.unserved.warning()
+    }
+
+    fn note_unreplicated(&mut self, write: &Write<'_, GroupRecord>) {
+        self.track(write);
+    }
+
+    fn note_high_watermark(&mut self, high_watermark: i64) {
+        self.unreplicated.advance(high_watermark);
+    }
+
+    fn depends_on(&self, command: &Command) -> Option<i64> {
+        self.unreplicated.depends_on(command)
+    }
+
+    fn needs_replicas(command: &Command) -> bool {
+        match command {
+            // A member that only stays must be heard, or its session would expire.
+            Command::ConsumerGroupHeartbeat(asked) => asked.request.member_epoch <= 0,
+            Command::TopicsDeleted(_) | Command::Tick => false,
+            command => Self::may_write(command),
         }
     }
 
@@ -257,7 +303,7 @@ impl Groups {
                 turn.answer(asked.ticket, Reply::TxnOffsetCommit(response));
             }
             Command::OffsetFetch(asked) => {
-                let response = fetch_offsets(groups, &asked.request, turn.image);
+                let response = fetch_offsets(groups, &self.unreplicated, &asked.request, turn.image);
                 turn.answer(asked.ticket, Reply::OffsetFetch(response));
             }
             Command::OffsetDelete(asked) => {
@@ -266,7 +312,8 @@ impl Groups {
             }
             Command::ListGroups(asked) => {
                 let listed = |(id, group): (&Name, &Group)| listing::listed(id, group, &asked.request);
-                let listed = groups.iter().filter_map(listed).collect();
+                let served = groups.iter().filter(|(id, _)| !turn.unserved.contains(id));
+                let listed = served.filter_map(listed).collect();
                 turn.answer(asked.ticket, Reply::ListGroups(listed));
             }
             Command::DescribeGroup(asked) => {
@@ -294,7 +341,10 @@ impl Groups {
 
     pub fn counts(&self) -> Counts {
         let mut counts = Counts { offsets: self.offsets, tally: self.tally, ..Counts::default() };
-        for group in self.groups.values() {
+        for group_type in self.unserved.types() {
+            *counts.groups.entry((group_type, "Unserved")).or_default() += 1;
+        }
+        for (_, group) in self.groups.iter().filter(|(id, _)| !self.unserved.contains(id)) {
             *counts.groups.entry((group.type_name(), group.state_name())).or_default() += 1;
             counts.members += match &group.kind {
                 Kind::Classic(classic) => classic.members().len(),
@@ -334,6 +384,9 @@ impl Groups {
 
     fn apply_consumer(&mut self, record: &GroupRecord) {
         let Some((id, is_said)) = consumer::subject(record) else { return };
+        if is_said {
+            self.unserved.release(id);
+        }
         let kind = match self.groups.get_mut(id) {
             Some(group) => &mut group.kind,
             None if is_said => &mut entry(&mut self.groups, id).kind,
@@ -417,6 +470,7 @@ fn commit_in_transaction(
 
 fn fetch_offsets(
     groups: &BTreeMap<Name, Group>,
+    unreplicated: &Unreplicated,
     asked: &FetchOffsets,
     image: &Image,
 ) -> OffsetFetchResponseGroup {
@@ -424,10 +478,12 @@ fn fetch_offsets(
     let admitted = group.map_or(Ok(()), |group| {
         group.admit_fetch(asked.group.member_id.as_deref(), asked.group.member_epoch)
     });
-    match admitted {
-        Ok(()) => fetch::fetched(group.map(|group| &group.offsets), asked, image),
-        Err(error) => fetch::refused(asked, error),
+    if let Err(error) = admitted {
+        return fetch::refused(asked, error);
     }
+    let current = group.map(|group| &group.offsets);
+    let replicated = unreplicated.replicated_offsets(&asked.group.group_id, current);
+    fetch::fetched(replicated.as_ref().or(current), asked, image)
 }
 
 fn delete_offsets(

@@ -4,6 +4,7 @@
 //! applying takes in what the log holds. Recovery is `apply` in a loop, the same code; a machine that loses its log is dropped
 //! whole, and nothing has to be undone.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol::primitives::EncodeError;
@@ -70,6 +71,53 @@ pub struct ProducerEpoch {
     pub epoch: i16,
 }
 
+/// Something in the log above the high watermark that is about to be applied.
+#[derive(Debug)]
+pub struct Write<'a, Record> {
+    pub change: Change<'a, Record>,
+    /// It is replicated once the high watermark is here.
+    pub end_offset: i64,
+    /// It was found while loading: an earlier leader may have acknowledged it.
+    pub is_inherited: bool,
+}
+
+#[derive(Debug)]
+pub enum Change<'a, Record> {
+    /// One that is no part of a transaction.
+    Record(&'a Record),
+    Marker {
+        producer_id: i64,
+    },
+}
+
+/// By name, the end offset of the last write that is not replicated yet.
+#[derive(Debug, Default)]
+pub(crate) struct Barriers {
+    ends: BTreeMap<Box<str>, i64>,
+    high_watermark: i64,
+}
+
+impl Barriers {
+    pub(crate) fn raise(&mut self, name: &str, end_offset: i64) {
+        match self.ends.get_mut(name) {
+            Some(end) => *end = end_offset,
+            None => _ = self.ends.insert(name.into(), end_offset),
+        }
+    }
+
+    pub(crate) fn advance(&mut self, high_watermark: i64) {
+        if high_watermark > self.high_watermark {
+            self.high_watermark = high_watermark;
+            self.ends.retain(|_, end| *end > high_watermark);
+        }
+    }
+
+    /// 0 if everything under that name is replicated.
+    pub(crate) fn of(&self, name: &str) -> i64 {
+        self.ends.get(name).copied().unwrap_or(0)
+    }
+}
+
 /// What a coordinator does for the clients whose records are in one partition of an internal topic.
 ///
 /// Much of it is in no log (who waits for an answer, who was heard of when), and that, deciding changes. So what was decided must
@@ -85,6 +133,9 @@ pub trait Machine: Sized {
 
     /// What the partition is called towards people.
     const SUBJECT: &'static str;
+
+    /// Whether [`Uptime`] stands still while answers wait for the log, so that no session expires over a stall.
+    const PAUSES_IN_STALLS: bool = true;
 
     /// Of an empty log.
     fn new(settings: Arc<Self::Settings>) -> Self;
@@ -106,6 +157,32 @@ pub trait Machine: Sized {
 
     /// A transaction is over: its marker is in the log.
     fn end_transaction(&mut self, producer_id: i64, is_committed: bool);
+
+    /// Takes in the key of a record that [`Machine::from_bytes`] does not know.
+    fn apply_unknown(&mut self, _key: &[u8], _is_tombstone: bool) {}
+
+    /// What operators must be told about the log that was read.
+    fn warning(&self) -> Option<String> {
+        None
+    }
+
+    /// Called before a write to a replicated log is applied, in log order.
+    fn note_unreplicated(&mut self, _write: &Write<'_, Self::Record>) {}
+
+    /// Everything below is replicated. Called before each command.
+    fn note_high_watermark(&mut self, _high_watermark: i64) {}
+
+    /// If the command leaves no records, the high watermark at which its answers are safe, judged by the writes that
+    /// were noted. `None`: the end of the log.
+    fn depends_on(&self, _command: &Self::Command) -> Option<i64> {
+        None
+    }
+
+    /// Whether a command is refused undecided while too few replicas are in sync: a client's write, which could only
+    /// time out and take effect later.
+    fn needs_replicas(_command: &Self::Command) -> bool {
+        false
+    }
 
     /// The log is read to its end.
     fn loaded(&mut self, image: &Image, now: Moment) -> Decision<Self::Record, Vec<Answer<Self::Reply>>>;

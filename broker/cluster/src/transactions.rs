@@ -25,7 +25,9 @@ use std::sync::Arc;
 use protocol::error_code::ErrorCode;
 use protocol::primitives::{DecodeError, EncodeError};
 
-use crate::machine::{Decision, KeyValue, Machine, Moment, ProducerEpoch, Ticket, Uptime};
+use crate::machine::{
+    Barriers, Change, Decision, KeyValue, Machine, Moment, ProducerEpoch, Ticket, Uptime, Write,
+};
 use crate::metadata::Image;
 pub use command::{
     AddPartitions, Answer, Command, Described, EndTxn, InitProducerId, ListFilter, Listed, Reply,
@@ -65,6 +67,8 @@ pub struct Transactions {
     waiting: Waiting,
     sweep: Sweep,
     tally: Tally,
+    /// By transactional id.
+    unreplicated: Barriers,
 }
 
 /// What there is.
@@ -122,6 +126,7 @@ impl Machine for Transactions {
     type Damage = DecodeError;
 
     const SUBJECT: &'static str = "transactions";
+    const PAUSES_IN_STALLS: bool = false;
 
     fn new(settings: Arc<TransactionSettings>) -> Self {
         Self {
@@ -132,6 +137,7 @@ impl Machine for Transactions {
             waiting: Waiting::default(),
             sweep: Sweep::default(),
             tally: Tally::default(),
+            unreplicated: Barriers::default(),
         }
     }
 
@@ -148,10 +154,16 @@ impl Machine for Transactions {
     }
 
     fn apply(&mut self, record: &TransactionRecord) {
-        match &record.value {
-            Some(value) => _ = self.ids.insert(Name::from(&*record.id), Transaction::from(value)),
-            None => self.forget(&record.id),
+        let Some(value) = &record.value else { return self.forget(&record.id) };
+        let mut next = Transaction::from(value);
+        // Earlier versions recorded how the partitions were added, so a decision could claim an epoch that it had not
+        // raised. Partitions refuse such markers.
+        let is_same_epoch =
+            |it: &Transaction| it.state == TransactionState::Ongoing && it.epoch == next.epoch;
+        if next.is_decided() && self.ids.get(&*record.id).is_some_and(is_same_epoch) {
+            next.client_version = ClientVersion::KeepsEpoch;
         }
+        self.ids.insert(Name::from(&*record.id), next);
     }
 
     /// Nobody writes such records in a transaction.
@@ -160,6 +172,31 @@ impl Machine for Transactions {
     }
 
     fn end_transaction(&mut self, _producer_id: i64, _is_committed: bool) {}
+
+    fn note_unreplicated(&mut self, write: &Write<'_, TransactionRecord>) {
+        if let Change::Record(record) = write.change {
+            self.unreplicated.raise(&record.id, write.end_offset);
+        }
+    }
+
+    fn note_high_watermark(&mut self, high_watermark: i64) {
+        self.unreplicated.advance(high_watermark);
+    }
+
+    fn depends_on(&self, command: &Command) -> Option<i64> {
+        match command {
+            Command::VerifyPartitions(_, AddPartitions { id, .. }) | Command::Describe(_, id) => {
+                Some(self.unreplicated.of(id))
+            }
+            // One id that waits for replicas must not hide all the others.
+            Command::List(..) => Some(0),
+            command => command.id().map(|id| self.unreplicated.of(id)),
+        }
+    }
+
+    fn needs_replicas(command: &Command) -> bool {
+        matches!(command, Command::InitProducerId(..) | Command::AddPartitions(..) | Command::EndTxn(..))
+    }
 
     fn loaded(&mut self, image: &Image, now: Moment) -> Decision<TransactionRecord, Vec<Answer>> {
         for (id, transaction) in &self.ids {

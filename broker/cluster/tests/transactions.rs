@@ -5,9 +5,8 @@
 use std::collections::BTreeMap;
 
 use broker::{Broker, Request};
-use client::{Client, Fate};
-use cluster::transactions::ClientVersion;
-use partition::Tag;
+use client::{Client, Fate, Versions};
+use partition::{Partition, Tag};
 use random::Random;
 
 #[path = "transactions/broker.rs"]
@@ -32,7 +31,7 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let versions = [ClientVersion::RaisesEpoch, ClientVersion::RaisesEpoch, ClientVersion::KeepsEpoch];
+        let versions = [vec![Versions::NEW], Versions::all(), vec![Versions::OLD]];
         let clients = versions.into_iter().enumerate().map(|(at, version)| Client::new(at, version));
         Self {
             random: Random(seed),
@@ -141,6 +140,66 @@ impl World {
         }
         assert!(seen.is_empty(), "nobody wrote {seen:?}");
         count
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Ending {
+    Commit,
+    Abort,
+    Timeout,
+    NewProducer,
+    /// The broker is killed after a decision as earlier versions recorded it, before any marker.
+    CommitOfEarlierVersion,
+}
+
+impl World {
+    /// The first client's next request, with nothing in its way.
+    fn exchange(&mut self, request: &Request) {
+        let number = self.broker.ask(request);
+        for _ in 0..3 {
+            self.broker.flush_log();
+            (0..PARTITIONS).for_each(|at| self.broker.flush_partition(at));
+            if let Some(outcome) = self.broker.answers.remove(&number) {
+                assert!(outcome.is_ok(), "{request:?}: {outcome:?}");
+                return self.clients[0].hear(request, outcome, &mut self.random);
+            }
+            self.broker.write_markers();
+            (0..PARTITIONS).for_each(|at| self.broker.flush_partition(at));
+            self.broker.complete();
+        }
+        panic!("{request:?} is not answered");
+    }
+}
+
+#[test]
+fn every_mix_of_versions_ends_its_transaction() {
+    use Ending::*;
+    let endings = [Commit, Abort, Timeout, NewProducer, CommitOfEarlierVersion];
+    for (versions, ending) in Versions::all().into_iter().flat_map(|it| endings.map(|ending| (it, ending))) {
+        let mut world = World::new(1);
+        world.clients[0] = Client::new(0, vec![versions]);
+        let introduction = world.clients[0].next_request();
+        let mut end = loop {
+            match world.clients[0].next_request() {
+                Request::End(end) => break end,
+                request => world.exchange(&request),
+            }
+        };
+        end.is_commit = matches!(ending, Commit | CommitOfEarlierVersion);
+        match ending {
+            Commit | Abort | CommitOfEarlierVersion => world.exchange(&Request::End(end.clone())),
+            NewProducer => world.exchange(&introduction),
+            Timeout => {}
+        }
+        if ending == CommitOfEarlierVersion {
+            world.broker.claim_raised_epoch();
+            world.broker.kill();
+        }
+        world.settle();
+        let committed: Result<Vec<_>, _> = world.broker.partitions.iter().map(Partition::committed).collect();
+        let has_records = committed.map(|records| !records.concat().is_empty());
+        assert_eq!(has_records, Ok(end.is_commit), "{versions:?}, {ending:?}");
     }
 }
 

@@ -2,13 +2,13 @@
 
 use std::rc::Rc;
 
-use cluster::machine::Machine;
+use cluster::machine::{Change, Machine, Write};
 use reactor::host;
 use storage::Error;
 use storage::disk::Class;
 use storage::log::{AppendError, Log};
 
-use super::{Coordinator, NotWritten, RETRY, Ready, State, append};
+use super::{Coordinator, NotWritten, RETRY, Ready, State};
 use crate::partition::records::{Found, Placed, ReadError, each_record};
 
 /// Why a partition's machine does not run.
@@ -69,9 +69,11 @@ impl<M: Machine + 'static> Coordinator<M> {
         // Order: only what is durable is read, and who followed until just now has more. If it fails, it is not there.
         let _ = log.durable(log.end_offset()).await;
         let mut machine = M::new(self.settings.clone());
+        let high_watermark = self.partition.high_watermark(&log);
         each_record(&log, |found| match found {
-            Found::Record(placed) => take_in(&mut machine, &placed),
-            Found::Marker { producer_id, is_commit, .. } => {
+            Found::Record(placed) => take_in(&mut machine, &placed, high_watermark),
+            Found::Marker { offset, producer_id, is_commit } => {
+                note_inherited(&mut machine, Change::Marker { producer_id }, offset, high_watermark);
                 machine.end_transaction(producer_id, is_commit);
                 Ok(())
             }
@@ -88,9 +90,12 @@ impl<M: Machine + 'static> Coordinator<M> {
     fn begin(&self, mut machine: M, log: Rc<Log>) -> Result<Ready<M>, LoadError<M::Damage>> {
         let now = self.now(&log);
         let records = machine.loaded(&self.image.borrow(), now).records;
-        append::<M>(&self.partition, &log, &records, None, now.wall)?;
-        records.iter().for_each(|record| machine.apply(record));
-        Ok(Ready { machine, log })
+        if let Some(warning) = machine.warning() {
+            tracing::warn!(partition = %self.partition.dir(), "{warning}");
+        }
+        let mut ready = Ready::new(machine, log);
+        ready.write(&self.partition, &records, None, now.wall)?;
+        Ok(ready)
     }
 
     pub(super) fn loaded(self: &Rc<Self>, ready: Ready<M>) {
@@ -106,14 +111,32 @@ impl<M: Machine + 'static> Coordinator<M> {
     }
 }
 
-fn take_in<M: Machine>(machine: &mut M, placed: &Placed<'_>) -> Result<(), LoadError<M::Damage>> {
+fn take_in<M: Machine>(
+    machine: &mut M,
+    placed: &Placed<'_>,
+    high_watermark: i64,
+) -> Result<(), LoadError<M::Damage>> {
     let key = placed.record.key.unwrap_or_default();
     let read = M::from_bytes(key, placed.record.value);
     let record = read.map_err(|why| LoadError::Record { offset: placed.offset, why })?;
     match (record, placed.in_transaction_of) {
         (Some(record), Some(producer_id)) => machine.apply_pending(&record, producer_id),
-        (Some(record), None) => machine.apply(&record),
-        (None, _) => tracing::debug!(offset = placed.offset, "a record of an unknown kind"),
+        (Some(record), None) => {
+            note_inherited(machine, Change::Record(&record), placed.offset, high_watermark);
+            machine.apply(&record);
+        }
+        (None, _) => machine.apply_unknown(key, placed.record.value.is_none()),
     }
     Ok(())
+}
+
+fn note_inherited<M: Machine>(
+    machine: &mut M,
+    change: Change<'_, M::Record>,
+    offset: i64,
+    high_watermark: i64,
+) {
+    if offset >= high_watermark {
+        machine.note_unreplicated(&Write { change, end_offset: offset + 1, is_inherited: true });
+    }
 }

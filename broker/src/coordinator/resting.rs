@@ -41,10 +41,15 @@ impl<M: Machine + 'static> Coordinator<M> {
         *self.state.borrow_mut() = State::Loading(waiting);
         match opened {
             Ok(log) if log.end_offset() == resting.end_offset => {
-                self.loaded(Ready { machine: resting.ready.machine, log });
+                let mut ready = resting.ready;
+                ready.log = log;
+                self.loaded(ready);
             }
             // Something that was decided is not in it.
-            Ok(_) => self.load(),
+            Ok(_) => {
+                self.end_generation();
+                self.load();
+            }
             Err(_) => self.close(),
         }
     }

@@ -5,14 +5,34 @@ use super::{Counter, Value};
 #[derive(Debug, Default)]
 pub(crate) struct CoordinatorMetrics {
     pub(crate) markers_refused: Counter,
+    pub(crate) markers_retried: Counter,
+    pub(crate) writes_refused: Counter,
+    pub(crate) timeouts: Counter,
 }
 
 impl CoordinatorMetrics {
     pub(super) fn values(&self) -> Vec<Value> {
-        vec![Value::counter(
-            "transaction_markers_refused",
-            "Transaction markers that a partition refused",
-            &self.markers_refused,
-        )]
+        vec![
+            Value::counter(
+                "transaction_markers_refused",
+                "Transaction markers that a partition refused",
+                &self.markers_refused,
+            ),
+            Value::counter(
+                "transaction_markers_retried",
+                "Transaction markers that a coordinator had to send again",
+                &self.markers_retried,
+            ),
+            Value::counter(
+                "coordinator_writes_refused",
+                "Group and transaction requests refused because too few replicas were in sync",
+                &self.writes_refused,
+            ),
+            Value::counter(
+                "coordinator_timeouts",
+                "Group and transaction requests that timed out waiting for replicas or for loading",
+                &self.timeouts,
+            ),
+        ]
     }
 }

@@ -116,6 +116,12 @@ impl Partition {
         })
     }
 
+    pub(super) fn has_queued_batch_of(&self, producer_id: i64) -> bool {
+        self.queued.borrow().iter().any(|Queued { produced, .. }| {
+            only_batch(&produced.records, produced.version).is_ok_and(|it| it.producer_id() == producer_id)
+        })
+    }
+
     async fn append_queued(self: Rc<Self>) {
         loop {
             let next = self.queued.borrow().front().map(|next| next.produced.clone());

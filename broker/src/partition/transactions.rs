@@ -1,22 +1,34 @@
 //! Where a producer's transaction stands in one partition.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::future::ready;
 use std::rc::Rc;
+use std::time::Duration;
 
 use cluster::machine::ProducerEpoch;
 use protocol::error_code::ErrorCode;
 use protocol::records::batch::BatchHeader;
 use protocol::records::control;
 use reactor::host;
+use storage::Error;
 use storage::disk::LocalFuture;
-use storage::log::{AppendError, Appended, Log};
+use storage::log::Log;
 
 use super::append::refusal_code;
 use super::{Partition, error_code};
+use crate::patience::before;
 use crate::promise::begun;
 
+/// How long a marker waits for replicas. Short, because it occupies one of the coordinator's connections.
+pub(crate) const MARKER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long it waits where there is only the local disk.
+const MARKER_TIMEOUT_ALONE: Duration = Duration::from_secs(30);
+/// With so many late markers, those are forgotten that were replicated and never sent again.
+const LATE_MARKERS_MAX: usize = 1_000;
+
 /// The end of a transaction, as its coordinator decided it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Marker {
     pub(crate) producer: ProducerEpoch,
     pub(crate) is_commit: bool,
@@ -32,9 +44,20 @@ impl Marker {
     }
 }
 
-/// Markers that are in the log but were not replicated before their deadline.
+/// Markers in the log that were not reported as replicated yet, by producer id. A coordinator that sends one again
+/// after a timeout waits for the first, so that retries do not fill the log.
 #[derive(Default)]
-pub(super) struct LateMarkers {}
+pub(super) struct LateMarkers(RefCell<BTreeMap<i64, AppendedMarker>>);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct AppendedMarker {
+    marker: Marker,
+    leader_epoch: i32,
+    end_offset: i64,
+}
+
+/// Resolves when all replicas in sync have a marker; `None` at the deadline.
+pub(crate) type Replication = LocalFuture<'static, Option<Result<(), Error>>>;
 
 impl Partition {
     /// Whether the producer has a transaction open here, so that its next batch needs nobody's leave. False while the log is closed.
@@ -54,10 +77,10 @@ impl Partition {
         if let Some(log) = self.log() {
             return self.end_in(&log, &marker);
         }
-        let this = self.clone();
+        let (this, deadline_ns) = (self.clone(), self.marker_deadline_ns());
         Box::pin(begun(async move {
-            let log = this.opened().await.map_err(|error| error_code(&error))?;
-            this.end_in(&log, &marker).await
+            let opened = before(deadline_ns, this.opened()).await.ok_or(ErrorCode::REQUEST_TIMED_OUT)?;
+            this.end_in(&opened.map_err(|error| error_code(&error))?, &marker).await
         }))
     }
 
@@ -66,31 +89,90 @@ impl Partition {
         log: &Rc<Log>,
         marker: &Marker,
     ) -> LocalFuture<'static, Result<(), ErrorCode>> {
-        let append = |()| self.append_marker(log, marker).map_err(|error| refusal_code(&error));
-        // Whoever coordinates the transaction asks the broker that leads now.
-        match self.check_led().and_then(append) {
-            Ok(appended) => {
-                let kept = self.kept(log, appended.last_offset + 1);
-                Box::pin(async move { kept.await.map_err(|error| error_code(&error)) })
-            }
+        match self.append_marker(log, marker) {
+            Ok(replication) => Box::pin(async move {
+                replication.await.ok_or(ErrorCode::REQUEST_TIMED_OUT)?.map_err(|error| error_code(&error))
+            }),
             Err(error) => Box::pin(ready(Err(error))),
         }
     }
 
-    /// As [`Partition::end_transaction`], of a log that somebody else has in hand.
+    /// As [`Partition::end_transaction`], of a log that somebody else has in hand. After an error nothing was appended.
     pub(crate) fn append_marker(
         self: &Rc<Self>,
         log: &Rc<Log>,
         marker: &Marker,
-    ) -> Result<Appended, AppendError> {
-        let ProducerEpoch { producer_id, epoch } = marker.producer;
-        if marker.raises_epoch && self.has_transaction_of(marker.producer) {
-            return Err(AppendError::InvalidProducerEpoch);
+    ) -> Result<Replication, ErrorCode> {
+        self.check_marker(marker)?;
+        let appended = match self.appended_before(log, marker) {
+            Some(appended) => appended,
+            None => self.append_new_marker(log, marker)?,
+        };
+        // Order: asked in the turn of the append, or the offsets could be another batch's by then.
+        let kept = self.kept(log, appended.end_offset);
+        let (this, deadline_ns) = (self.clone(), self.marker_deadline_ns());
+        Ok(Box::pin(async move {
+            let kept = before(deadline_ns, kept).await?;
+            let (mut late, producer_id) =
+                (this.late_markers.0.borrow_mut(), appended.marker.producer.producer_id);
+            if late.get(&producer_id) == Some(&appended) {
+                late.remove(&producer_id);
+            }
+            Some(kept)
+        }))
+    }
+
+    /// Every error but that of the epoch is one after which Kafka's coordinators try again.
+    fn check_marker(&self, marker: &Marker) -> Result<(), ErrorCode> {
+        self.check_led()?;
+        if !self.has_enough_in_sync() {
+            return Err(ErrorCode::NOT_ENOUGH_REPLICAS);
         }
+        if marker.raises_epoch && self.has_transaction_of(marker.producer) {
+            return Err(ErrorCode::INVALID_PRODUCER_EPOCH);
+        }
+        // Appended behind the marker, that batch would open a transaction that no coordinator knows.
+        if self.has_queued_batch_of(marker.producer.producer_id) {
+            return Err(ErrorCode::REQUEST_TIMED_OUT);
+        }
+        Ok(())
+    }
+
+    /// The same marker, if it is still the last thing that its producer has in the log.
+    fn appended_before(&self, log: &Log, marker: &Marker) -> Option<AppendedMarker> {
+        let late = *self.late_markers.0.borrow().get(&marker.producer.producer_id)?;
+        let is_open = log.producers().get(marker.producer.producer_id)?.transaction_start.is_some();
+        let is_in_log = late.leader_epoch == self.leader_epoch.get() && late.end_offset <= log.end_offset();
+        (late.marker == *marker && is_in_log && !is_open).then_some(late)
+    }
+
+    fn append_new_marker(
+        self: &Rc<Self>,
+        log: &Rc<Log>,
+        marker: &Marker,
+    ) -> Result<AppendedMarker, ErrorCode> {
+        let ProducerEpoch { producer_id, epoch } = marker.producer;
         let header = BatchHeader { producer_id, producer_epoch: epoch, ..BatchHeader::default() };
         let batch =
             control::end_transaction(header, host().wall_ms(), marker.is_commit, marker.coordinator_epoch);
-        self.append_own(log, &batch)
+        let end_offset = self.append_own(log, &batch).map_err(|error| refusal_code(&error))?.last_offset + 1;
+        let appended = AppendedMarker { marker: *marker, leader_epoch: self.leader_epoch.get(), end_offset };
+        if !self.is_alone() {
+            let mut late = self.late_markers.0.borrow_mut();
+            if late.len() >= LATE_MARKERS_MAX {
+                let high_watermark = self.high_watermark(log);
+                late.retain(|_, it| {
+                    it.leader_epoch == appended.leader_epoch && it.end_offset > high_watermark
+                });
+            }
+            late.insert(producer_id, appended);
+        }
+        Ok(appended)
+    }
+
+    fn marker_deadline_ns(&self) -> u64 {
+        let timeout = if self.is_alone() { MARKER_TIMEOUT_ALONE } else { MARKER_TIMEOUT };
+        host().now_ns() + timeout.as_nanos() as u64
     }
 }
 

@@ -1,65 +1,116 @@
-//! What this core asks other brokers: whether a batch belongs to a transaction that they coordinate, and to end one in partitions that
-//! they lead.
+//! Connections from this core to other brokers, and one of their uses: to ask whether a batch belongs to a transaction
+//! that another broker coordinates.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::metadata::NO_LEADER;
-use cluster::transactions::{AddPartitions, Partitions, Transactions};
+use cluster::transactions::{AddPartitions, Transactions};
 use protocol::error_code::ErrorCode;
 use protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
-use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use protocol::messages::{
-    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, Message, WriteTxnMarkersRequest,
-    WriteTxnMarkersResponse,
-};
-use tokio::sync::Semaphore;
+use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, Message};
+use reactor::host;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{PartitionId, Shard};
-use crate::partition::transactions::Marker;
+use crate::log_limit::FailureStreak;
 use crate::patience::within;
-use crate::peer::Peer;
+use crate::peer::{Peer, PeerError};
 
-/// Connections to other brokers, by their ids and the API: a new transaction waits at its coordinator until the one before is over, so
-/// markers must never wait behind it.
+/// By broker id and lane.
 #[derive(Default)]
-pub(crate) struct Brokers(RefCell<BTreeMap<(i32, &'static str), Rc<Peers>>>);
+pub(crate) struct Brokers(RefCell<BTreeMap<(i32, Lane), Rc<Peers>>>);
+
+/// Requests that share connections, and so may wait for each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Lane {
+    /// A new transaction waits at its coordinator until the one before is over, so markers must never wait behind it.
+    Admissions,
+    Markers,
+    /// For partitions that have let a marker time out.
+    SlowMarkers,
+    /// For the lag of groups.
+    EndOffsets,
+}
 
 /// One request at a time on each, and each waits for replicas.
 struct Peers {
     idle: RefCell<Vec<Peer>>,
-    turns: Semaphore,
+    turns: Arc<Semaphore>,
+    failures: FailureStreak,
+}
+
+/// The right to send one request.
+pub(super) struct Turn {
+    broker: i32,
+    peers: Rc<Peers>,
+    peer: Peer,
+    _permit: OwnedSemaphorePermit,
+}
+
+/// Why another broker gave no response.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum BrokerError {
+    #[error("broker {0} has no listener for other brokers")]
+    NoAddress(i32),
+    #[error("all connections to broker {0} are busy")]
+    Busy(i32),
+    #[error("{0}")]
+    Peer(PeerError),
 }
 
 const PEERS_MAX: usize = 8;
 const PATIENCE: Duration = Duration::from_secs(5);
-/// transaction.version in which each transaction has an epoch of its own.
-const RAISES_EPOCH: i8 = 2;
 
-impl Shard {
-    async fn ask_broker<Q: Message, A: Message>(&self, id: i32, request: &Q) -> Option<A> {
-        let address = self.address_of(id)?;
-        let none = || Rc::new(Peers { idle: RefCell::default(), turns: Semaphore::new(PEERS_MAX) });
-        let peers = self.brokers.0.borrow_mut().entry((id, Q::NAME)).or_insert_with(none).clone();
-        let _turn = within(PATIENCE, peers.turns.acquire()).await?;
-        let peer = peers.idle.borrow_mut().pop().filter(|peer| *peer.address() == address);
-        let client_id = || format!("broker-{}", self.config.node_id);
-        let mut peer = peer.unwrap_or_else(|| Peer::new(address, client_id(), &self.credentials.borrow()));
-        match peer.ask(request, PATIENCE).await {
-            Ok(answer) => {
-                peers.idle.borrow_mut().push(peer);
-                Some(answer)
+impl Turn {
+    pub(super) async fn ask<Q: Message, A: Message>(mut self, request: &Q) -> Result<A, BrokerError> {
+        match self.peer.ask(request, PATIENCE).await {
+            Ok(response) => {
+                self.peers.failures.succeeded(host().now_ns());
+                self.peers.idle.borrow_mut().push(self.peer);
+                Ok(response)
             }
             Err(error) => {
-                tracing::debug!(broker = id, %error, "another broker is not heard");
-                peers.idle.take();
-                None
+                if let Some(lasted) = self.peers.failures.failed(host().now_ns()) {
+                    let (broker, seconds) = (self.broker, lasted.as_secs());
+                    tracing::warn!(broker, request = Q::NAME, %error, seconds, "requests to another broker fail");
+                }
+                self.peers.idle.take();
+                Err(BrokerError::Peer(error))
             }
         }
+    }
+}
+
+impl Shard {
+    /// Waits for a free connection.
+    pub(super) async fn turn_at(&self, broker: i32, lane: Lane) -> Result<Turn, BrokerError> {
+        let address = self.address_of(broker).ok_or(BrokerError::NoAddress(broker))?;
+        let none = || {
+            let turns = Arc::new(Semaphore::new(PEERS_MAX));
+            Rc::new(Peers { idle: RefCell::default(), turns, failures: FailureStreak::default() })
+        };
+        let peers = self.brokers.0.borrow_mut().entry((broker, lane)).or_insert_with(none).clone();
+        let permit = within(PATIENCE, peers.turns.clone().acquire_owned()).await;
+        let permit = permit.and_then(Result::ok).ok_or(BrokerError::Busy(broker))?;
+        let peer = peers.idle.borrow_mut().pop().filter(|peer| *peer.address() == address);
+        let client_id = || format!("broker-{}", self.config.node_id);
+        let peer = peer.unwrap_or_else(|| Peer::new(address, client_id(), &self.credentials.borrow()));
+        Ok(Turn { broker, peers, peer, _permit: permit })
+    }
+
+    pub(super) async fn ask_broker<Q: Message, A: Message>(
+        &self,
+        broker: i32,
+        lane: Lane,
+        request: &Q,
+    ) -> Result<A, BrokerError> {
+        self.turn_at(broker, lane).await?.ask(request).await
     }
 
     /// The broker that leads a partition, if it is another one.
@@ -110,7 +161,8 @@ impl Shard {
             transactions: vec![transaction],
             ..AddPartitionsToTxnRequest::default()
         };
-        let Some(answer) = self.ask_broker::<_, AddPartitionsToTxnResponse>(broker, &asked).await else {
+        let asking = self.ask_broker::<_, AddPartitionsToTxnResponse>(broker, Lane::Admissions, &asked);
+        let Ok(answer) = asking.await else {
             return vec![ErrorCode::COORDINATOR_NOT_AVAILABLE; count];
         };
         if answer.error_code != 0 {
@@ -128,40 +180,5 @@ impl Shard {
             .collect();
         let error = |partition| told.get(partition).copied().unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR);
         request.partitions.iter().map(error).collect()
-    }
-
-    /// Has another broker end transactions in partitions that it leads. What it said, by producer, topic and partition.
-    pub(super) async fn end_elsewhere(
-        &self,
-        broker: i32,
-        markers: impl Iterator<Item = &(Marker, Partitions)>,
-    ) -> BTreeMap<(i64, String, i32), ErrorCode> {
-        let request = WriteTxnMarkersRequest { markers: markers.map(writable).collect() };
-        let answer = self.ask_broker::<_, WriteTxnMarkersResponse>(broker, &request).await;
-        let mut told = BTreeMap::new();
-        for marker in answer.unwrap_or_default().markers {
-            for topic in marker.topics {
-                for it in topic.partitions {
-                    let place = (marker.producer_id, topic.name.clone(), it.partition_index);
-                    told.insert(place, ErrorCode(it.error_code));
-                }
-            }
-        }
-        told
-    }
-}
-
-fn writable((marker, partitions): &(Marker, Partitions)) -> WritableTxnMarker {
-    let topics = partitions.iter().map(|(name, indexes)| WritableTxnMarkerTopic {
-        name: name.to_string(),
-        partition_indexes: indexes.iter().copied().collect(),
-    });
-    WritableTxnMarker {
-        producer_id: marker.producer.producer_id,
-        producer_epoch: marker.producer.epoch,
-        transaction_result: marker.is_commit,
-        topics: topics.collect(),
-        coordinator_epoch: marker.coordinator_epoch,
-        transaction_version: if marker.raises_epoch { RAISES_EPOCH } else { 0 },
     }
 }

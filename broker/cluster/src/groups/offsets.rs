@@ -22,21 +22,21 @@ pub(super) enum Retention {
 }
 
 /// The offsets of one group.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Offsets {
     topics: BTreeMap<Box<str>, TopicOffsets>,
     count: usize,
     pending: Option<Box<pending::Pending>>,
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 struct TopicOffsets {
     id: Uuid,
     /// In the order of partitions.
     partitions: Vec<Committed>,
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Committed {
     partition: i32,
     leader_epoch: i32,
@@ -46,7 +46,7 @@ pub(super) struct Committed {
 }
 
 /// What few offsets have.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 struct Unusual {
     metadata: Box<str>,
     /// -1: by the group's rules
@@ -90,6 +90,17 @@ impl<'a> OffsetView<'a> {
     /// Zero if whoever committed it knew none.
     pub(super) fn topic_id(self) -> Uuid {
         self.committed.unusual.as_ref().map_or(self.topic.id, |it| it.topic_id)
+    }
+
+    pub(super) fn to_value(self) -> OffsetCommitValue {
+        OffsetCommitValue {
+            offset: self.offset(),
+            leader_epoch: self.leader_epoch(),
+            metadata: self.metadata().to_owned(),
+            commit_timestamp: self.commit_timestamp(),
+            expire_timestamp: self.expire_timestamp().unwrap_or(-1),
+            topic_id: self.topic_id(),
+        }
     }
 }
 

@@ -133,7 +133,8 @@ fn after<'a>(
 /// more to end than fits into this turn.
 fn expire(name: &Name, group: &Group, turn: &mut Turn<'_>) -> bool {
     let (offsets, retention) = (&group.offsets, group.retention());
-    if retention == Retention::Never {
+    // A streams group's offsets look like those of a group without members.
+    if retention == Retention::Never || turn.unserved.contains(name) {
         return true;
     }
     let before = turn.records.len();

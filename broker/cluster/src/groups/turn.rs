@@ -2,6 +2,7 @@
 
 use super::settings::GroupSettings;
 use super::timers::Timers;
+use super::unserved::UnservedGroups;
 use super::watch::Watch;
 use super::{Answer, GroupRecord, Reply};
 use crate::machine::{Decision, Ticket, Timestamp, Uptime};
@@ -16,6 +17,7 @@ pub(super) struct Turn<'a> {
     pub(super) timers: &'a mut Timers,
     pub(super) watch: &'a mut Watch,
     pub(super) tally: &'a mut Tally,
+    pub(super) unserved: &'a UnservedGroups,
     pub(super) records: Vec<GroupRecord>,
     pub(super) answers: Vec<Answer>,
 }

@@ -20,7 +20,8 @@ impl Transactions {
         if producer.producer_id != request.producer.producer_id {
             return error(ErrorCode::INVALID_PRODUCER_ID_MAPPING);
         }
-        if producer.epoch != request.producer.epoch {
+        // A transaction in the last epoch could not be aborted with a higher one.
+        if producer.epoch != request.producer.epoch || producer.epoch == i16::MAX {
             return error(ErrorCode::PRODUCER_FENCED);
         }
         if now.is_decided() {

@@ -31,11 +31,10 @@ impl Transactions {
         }
         match now.state {
             TransactionState::Ongoing => {
-                self.write(
-                    id,
-                    Transaction { state: TransactionState::prepare(request.is_commit), ..now },
-                    draft,
-                );
+                // The markers carry the epoch of the records, whichever requests added the partitions.
+                let client_version = ClientVersion::KeepsEpoch;
+                let state = TransactionState::prepare(request.is_commit);
+                self.write(id, Transaction { state, client_version, ..now }, draft);
                 Reply::EndTxn(Ok(producer))
             }
             TransactionState::Empty => Reply::EndTxn(Err(ErrorCode::INVALID_TXN_STATE)),
@@ -64,7 +63,8 @@ impl Transactions {
                 false => Err(ErrorCode::INVALID_TXN_STATE),
             });
         }
-        if now.epoch != producer.epoch || now.is_decided() {
+        // The last epoch only fences: no producer is given it.
+        if now.epoch != producer.epoch || now.is_decided() || now.epoch == i16::MAX {
             return Reply::EndTxn(Err(ErrorCode::PRODUCER_FENCED));
         }
         if now.state != TransactionState::Ongoing && request.is_commit {

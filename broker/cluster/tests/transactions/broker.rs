@@ -235,6 +235,12 @@ impl Broker {
         }
     }
 
+    /// The last record says that the epoch was raised, whether it was or not.
+    pub(crate) fn claim_raised_epoch(&mut self) {
+        let last = self.log.last_mut().and_then(|record| record.value.as_mut()).unwrap();
+        last.client_transaction_version = ClientVersion::RaisesEpoch as i16;
+    }
+
     pub(crate) fn kill(&mut self) {
         self.log.truncate(self.flushed);
         self.partitions.iter_mut().for_each(Partition::cut);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::machine::ProducerEpoch;
+use cluster::transactions::ClientVersion::{KeepsEpoch, RaisesEpoch};
 use cluster::transactions::{AddPartitions, ClientVersion, EndTxn, InitProducerId};
 use protocol::error_code::ErrorCode;
 
@@ -19,9 +20,37 @@ pub(crate) enum Fate {
     Either,
 }
 
+/// The protocol of each request of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Versions {
+    /// `None`: left to Produce.
+    pub(crate) add: Option<ClientVersion>,
+    pub(crate) produce: ClientVersion,
+    pub(crate) end: ClientVersion,
+}
+
+impl Versions {
+    pub(crate) const OLD: Self = Self { add: Some(KeepsEpoch), produce: KeepsEpoch, end: KeepsEpoch };
+    pub(crate) const NEW: Self = Self { add: None, produce: RaisesEpoch, end: RaisesEpoch };
+
+    /// Every mix that adds its partitions in some way.
+    pub(crate) fn all() -> Vec<Self> {
+        let mut all = Vec::new();
+        for add in [None, Some(KeepsEpoch), Some(RaisesEpoch)] {
+            for produce in [KeepsEpoch, RaisesEpoch] {
+                all.extend([KeepsEpoch, RaisesEpoch].map(|end| Self { add, produce, end }));
+            }
+        }
+        all.retain(|it| it.add.is_some() || it.produce == RaisesEpoch);
+        all
+    }
+}
+
 pub(crate) struct Client {
     at: usize,
-    client_version: ClientVersion,
+    /// Each transaction takes one of them.
+    choices: Vec<Versions>,
+    versions: Versions,
     producer: Option<ProducerEpoch>,
     transaction: u32,
     is_commit: bool,
@@ -37,10 +66,11 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn new(at: usize, client_version: ClientVersion) -> Self {
+    pub(crate) fn new(at: usize, choices: Vec<Versions>) -> Self {
         Self {
             at,
-            client_version,
+            versions: choices[0],
+            choices,
             producer: None,
             transaction: 0,
             is_commit: false,
@@ -55,7 +85,7 @@ impl Client {
 
     /// Whether what it asks may arrive late, or twice, without harm: of an epoch that several transactions share it may not.
     pub(crate) fn may_repeat(&self) -> bool {
-        self.client_version == ClientVersion::RaisesEpoch
+        self.choices == [Versions::NEW]
     }
 
     fn id(&self) -> String {
@@ -63,7 +93,7 @@ impl Client {
     }
 
     pub(crate) fn next_request(&self) -> Request {
-        let (id, client_version) = (self.id(), self.client_version);
+        let id = self.id();
         let Some(producer) = self.producer else {
             let timeout_ms = 60_000;
             return Request::Introduce(InitProducerId {
@@ -74,16 +104,23 @@ impl Client {
             });
         };
         let Some(&partition) = self.records.get(self.sent) else {
-            let is_commit = self.is_commit;
+            let (is_commit, client_version) = (self.is_commit, self.versions.end);
             return Request::End(EndTxn { id, producer, is_commit, client_version, fresh_producer_id: None });
         };
-        if client_version == ClientVersion::KeepsEpoch && !self.added.contains(&partition) {
+        if let Some(client_version) = self.versions.add.filter(|_| !self.added.contains(&partition)) {
             let partitions = vec![("t".to_owned(), partition as i32)];
             return Request::Add(AddPartitions { id, producer, partitions, client_version });
         }
         let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
         let tag = (self.at, self.transaction, self.sent);
-        Request::Append(Batch { id, producer, client_version, partition, sequence, tag })
+        Request::Append(Batch {
+            id,
+            producer,
+            client_version: self.versions.produce,
+            partition,
+            sequence,
+            tag,
+        })
     }
 
     pub(crate) fn hear(&mut self, request: &Request, outcome: Outcome, random: &mut Random) {
@@ -131,6 +168,11 @@ impl Client {
 
     fn begin(&mut self, random: &mut Random) {
         self.transaction += 1;
+        // Kafka: in an epoch that goes on, only AddPartitionsToTxn waits for the markers of the transaction before.
+        self.versions = self.choices[random.below(self.choices.len() as u64) as usize];
+        if !self.sequences.is_empty() {
+            self.versions.add.get_or_insert(RaisesEpoch);
+        }
         self.is_commit = !random.once_in(3);
         self.records = (0..1 + random.below(6)).map(|_| random.below(3) as usize).collect();
         self.sent = 0;

@@ -268,6 +268,6 @@ pub(in crate::groups) fn refuse(
     turn.answer(asked.ticket, Reply::JoinGroup(refusal(member_id, error)));
 }
 
-pub(super) fn refusal(member_id: &str, error: ErrorCode) -> JoinGroupResponse {
+pub(in crate::groups) fn refusal(member_id: &str, error: ErrorCode) -> JoinGroupResponse {
     JoinGroupResponse { member_id: member_id.to_owned(), error_code: error.0, ..Default::default() }
 }

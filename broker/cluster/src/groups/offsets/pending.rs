@@ -10,7 +10,7 @@ use super::Offsets;
 /// By producer.
 pub(super) type Pending = BTreeMap<i64, BTreeMap<(Box<str>, i32), Waiting>>;
 
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Waiting {
     value: OffsetCommitValue,
     /// Something was committed since, and that is the newer.
@@ -45,6 +45,12 @@ impl Offsets {
 
     pub(in crate::groups) fn is_pending(&self, topic: &str, partition: i32) -> bool {
         self.has_pending() && self.waiting().any(|(key, _)| &*key.0 == topic && key.1 == partition)
+    }
+
+    /// The partitions for which a producer's transaction has offsets.
+    pub(in crate::groups) fn pending_of(&self, producer_id: i64) -> impl Iterator<Item = (&str, i32)> {
+        let of_producer = self.pending.as_ref().and_then(|pending| pending.get(&producer_id));
+        of_producer.into_iter().flatten().map(|((topic, partition), _)| (&**topic, *partition))
     }
 
     pub(in crate::groups) fn has_pending(&self) -> bool {

@@ -1,0 +1,104 @@
+//! A machine with its log: what it decided is appended and applied, and it hears what is not replicated yet.
+
+use std::rc::Rc;
+
+use cluster::machine::{Change, Machine, ProducerEpoch, Timestamp, Write};
+use protocol::primitives::EncodeError;
+use protocol::records::batch::BatchHeader;
+use protocol::records::builder::{BatchBuilder, BatchFull};
+use storage::Error;
+use storage::log::{AppendError, Log};
+
+use crate::partition::Partition;
+use crate::partition::transactions::Marker;
+
+pub(super) struct Ready<M> {
+    pub(super) machine: M,
+    pub(super) log: Rc<Log>,
+    /// The end of the last write made while the partition had no other replica. Such writes take one flush, so the
+    /// machine does not track them and every answer waits for them.
+    untracked_end: i64,
+}
+
+/// Why what was decided is not in the log.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum NotWritten {
+    #[error("{0}")]
+    Log(#[from] AppendError),
+    #[error("{0}")]
+    Lost(#[from] Error),
+    /// Machines let nothing so large or so long come to this; it must not end the broker.
+    #[error("a record has no form: {0}")]
+    Record(#[from] EncodeError),
+    #[error("{0}")]
+    Batch(#[from] BatchFull),
+}
+
+impl<M: Machine> Ready<M> {
+    pub(super) fn new(machine: M, log: Rc<Log>) -> Self {
+        Self { machine, log, untracked_end: 0 }
+    }
+
+    /// The high watermark at which the answers to a command are safe, if it leaves no records.
+    pub(super) fn depends_on(&mut self, partition: &Partition, command: &M::Command) -> i64 {
+        self.machine.note_high_watermark(partition.high_watermark(&self.log));
+        let tracked = self.machine.depends_on(command);
+        tracked.map_or_else(|| self.log.end_offset(), |offset| offset.max(self.untracked_end))
+    }
+
+    /// Whether the log knows a newer epoch of a producer.
+    pub(super) fn is_replaced(&self, producer: ProducerEpoch) -> bool {
+        self.log.producers().get(producer.producer_id).is_some_and(|known| known.epoch > producer.epoch)
+    }
+
+    /// Appends records as one batch, so that all are kept or none, and applies them.
+    pub(super) fn write(
+        &mut self,
+        partition: &Rc<Partition>,
+        records: &[M::Record],
+        transaction: Option<ProducerEpoch>,
+        now: Timestamp,
+    ) -> Result<(), NotWritten> {
+        if records.is_empty() {
+            return Ok(());
+        }
+        let plain = BatchHeader::default();
+        let header = transaction.map_or(plain, |ProducerEpoch { producer_id, epoch }| BatchHeader {
+            transactional: true,
+            producer_id,
+            producer_epoch: epoch,
+            ..plain
+        });
+        let mut batch = BatchBuilder::new(header);
+        for record in records {
+            let record = M::to_bytes(record)?;
+            batch.append(now.0, Some(&record.key), record.value.as_deref(), &[])?;
+        }
+        partition.append_own(&self.log, &batch.build()?)?;
+        for record in records {
+            if let Some(producer) = transaction {
+                self.machine.apply_pending(record, producer.producer_id);
+            } else {
+                self.note(partition, Change::Record(record));
+                self.machine.apply(record);
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies a marker that was just appended.
+    pub(super) fn end_transaction(&mut self, partition: &Partition, marker: &Marker) {
+        let producer_id = marker.producer.producer_id;
+        self.note(partition, Change::Marker { producer_id });
+        self.machine.end_transaction(producer_id, marker.is_commit);
+    }
+
+    fn note(&mut self, partition: &Partition, change: Change<'_, M::Record>) {
+        let end_offset = self.log.end_offset();
+        if partition.is_alone() {
+            self.untracked_end = end_offset;
+        } else {
+            self.machine.note_unreplicated(&Write { change, end_offset, is_inherited: false });
+        }
+    }
+}
