@@ -28,6 +28,8 @@ const MODULES: &[&str] = &[
     "millstream::shard",
     "reactor",
 ];
+/// The audit log. It does not inherit a level: `audit_log` says what it holds, however quiet the rest is.
+pub(crate) const AUDIT: &str = "millstream::shard::access::audit";
 /// All of the broker itself.
 const BROKER: &str = "millstream";
 /// Kafka: what stands for everything that has no level of its own.
@@ -48,10 +50,15 @@ static FILTER: OnceLock<Handle<Targets, Registry>> = OnceLock::new();
 
 /// What the subscriber of log lines begins with.
 pub(crate) fn filter(levels: Targets) -> reload::Layer<Targets, Registry> {
-    let (filter, handle) = reload::Layer::new(levels);
+    let (filter, handle) = reload::Layer::new(with_audit(levels));
     // A second subscriber would be refused anyway.
     let _ = FILTER.set(handle);
     filter
+}
+
+fn with_audit(levels: Targets) -> Targets {
+    let has_its_own = levels.iter().any(|(name, _)| name == AUDIT);
+    if has_its_own { levels } else { levels.with_target(AUDIT, LevelFilter::INFO) }
 }
 
 /// Every logger with the level that holds for it.
@@ -111,7 +118,7 @@ fn altered(levels: Targets, change: &Change) -> Result<Targets, Refused> {
                 .iter()
                 .filter(|(other, _)| other != name)
                 .map(|(name, level)| (name.to_owned(), level));
-            let others = Targets::new().with_targets(others);
+            let others = with_audit(Targets::new().with_targets(others));
             Ok(levels.default_level().map_or(others.clone(), |level| others.with_default(level)))
         }
         other => refused(
@@ -160,6 +167,16 @@ mod tests {
         assert_eq!(set("millstream::net", None), "INFO INFO ERROR WARN");
         assert_eq!(set("root", Some("DEBUG")), "DEBUG DEBUG ERROR WARN");
         assert_eq!(set("glommio", None), "DEBUG DEBUG ERROR DEBUG");
+    }
+
+    #[test]
+    fn audit_log_keeps_its_level_unless_it_is_named() {
+        let audit = |levels: &str| level(&with_audit(levels.parse().unwrap()), AUDIT);
+        assert_eq!(["warn", "off", "info,millstream::shard=error"].map(audit), ["INFO"; 3]);
+        assert_eq!(audit(&format!("info,{AUDIT}=off")), "OFF");
+        let named = format!("warn,{AUDIT}=off").parse().unwrap();
+        let reset = altered(named, &change(AUDIT, operation::DELETE, None)).unwrap();
+        assert_eq!(level(&reset, AUDIT), "INFO");
     }
 
     #[test]

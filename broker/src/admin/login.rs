@@ -15,7 +15,9 @@ use tokio::sync::Semaphore;
 
 use super::encrypted::Encrypted;
 use super::limited::Limited;
+use crate::loggers;
 use crate::security::scram::{Credential, Hash};
+use crate::shard::access::audit;
 use crate::shard::here;
 
 /// Where a request comes from.
@@ -67,7 +69,7 @@ pub(super) async fn check(handle: &Handle, asked: &HeaderMap, peer: Peer) -> Res
         known.each_ref().map(fits).contains(&true)
     });
     if !is_right.await.unwrap_or(false) {
-        tracing::info!(peer = %peer.0, "login to HTTP refused");
+        tracing::info!(target: loggers::AUDIT, peer = %peer.0, "login to HTTP refused");
         tokio::time::sleep(REFUSED_AFTER).await;
         return Err(unknown());
     }
@@ -83,8 +85,12 @@ fn may_describe(user: &str, Peer(address): Peer) -> bool {
     let Some(authorizer) = &shard.config.authorizer else { return true };
     let principal = Principal::user(user);
     let asker = Asker { principal: &principal, address: address.ip().to_canonical() };
-    let acls = &shard.image.borrow().security.acls;
-    authorizer.decide(acls, asker, Operation::Describe, Resource::CLUSTER).allows()
+    let (wants, with) = (Operation::Describe, Resource::CLUSTER);
+    let rule = authorizer.decide(&shard.image.borrow().security.acls, asker, wants, with);
+    if shard.config.audit_log.takes(rule.allows(), true) {
+        audit::record(&shard, asker, "/metrics", wants, with, rule);
+    }
+    rule.allows()
 }
 
 /// Name and password (RFC 7617).

@@ -4,11 +4,13 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use cluster::access::{Operation, Resource, ResourceType, Rule};
+use cluster::access::{Asker, Operation, Resource, ResourceType, Rule};
 use reactor::host;
 use storage::disk::Class;
 
 use super::Rights;
+use crate::loggers;
+use crate::shard::Shard;
 
 /// Lines of a core that nobody has written yet.
 const WAITING_MAX: usize = 10_000;
@@ -22,24 +24,36 @@ pub(crate) struct Audit {
 
 impl Rights<'_> {
     pub(super) fn audit(&self, wants: Operation, with: Resource<'_>, rule: Rule) {
-        let shard = self.shard;
-        if shard.audit.waiting.borrow().len() >= WAITING_MAX {
-            return shard.metrics.audit_lines_dropped.add(1);
-        }
-        let verdict = if rule.allows() { "Allowed" } else { "Denied" };
-        let line = format!(
-            "Principal = {} is {verdict} operation = {} from host = {} on resource = {}:LITERAL:{} for request = {} with \
-             resourceRefCount = 1 based on rule {}",
-            self.caller.identity.borrow().principal,
-            wants.name(),
-            self.caller.peer.ip().to_canonical(),
-            type_name(with.kind),
-            with.name,
-            self.api.name(),
-            rule.describe(&shard.image.borrow().security.acls),
-        );
-        shard.audit.write(line);
+        let identity = self.caller.identity.borrow();
+        let asker = Asker { principal: &identity.principal, address: self.caller.peer.ip().to_canonical() };
+        record(self.shard, asker, self.api.name(), wants, with, rule);
     }
+}
+
+/// Adds a decision to the audit log. `request` names the API, or the HTTP path.
+pub(crate) fn record(
+    shard: &Shard,
+    asker: Asker<'_>,
+    request: &str,
+    wants: Operation,
+    with: Resource<'_>,
+    rule: Rule,
+) {
+    if shard.audit.waiting.borrow().len() >= WAITING_MAX {
+        return shard.metrics.audit_lines_dropped.add(1);
+    }
+    let verdict = if rule.allows() { "Allowed" } else { "Denied" };
+    let line = format!(
+        "Principal = {} is {verdict} operation = {} from host = {} on resource = {}:LITERAL:{} for request = \
+         {request} with resourceRefCount = 1 based on rule {}",
+        asker.principal,
+        wants.name(),
+        asker.address,
+        type_name(with.kind),
+        with.name,
+        rule.describe(&shard.image.borrow().security.acls),
+    );
+    shard.audit.write(line);
 }
 
 impl Audit {
@@ -58,7 +72,9 @@ impl Audit {
             }
             // What names hold must not look like a line of its own.
             let write = move || {
-                lines.iter().for_each(|line| tracing::info!("{}", line.replace(char::is_control, " ")));
+                for line in lines {
+                    tracing::info!(target: loggers::AUDIT, "{}", line.replace(char::is_control, " "));
+                }
             };
             host().offload(Box::new(write)).await;
         }
