@@ -20,7 +20,7 @@ use storage::format::{
 };
 
 use super::ServerError;
-use super::dir_lock::{DirLock, LockError};
+use super::dir_lock::{DirLock, LockError, owner_hint};
 use crate::config::Config;
 use crate::partition::home::Place;
 
@@ -125,7 +125,9 @@ pub(crate) const OWNER_ONLY: u32 = 0o700;
 
 fn open(path: &Path, locks: &mut Vec<DirLock>) -> Result<Opened, Unusable> {
     let made = DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(path);
-    made.map_err(|error| trouble(path, "cannot create data directory", &error))?;
+    made.map_err(|error| {
+        trouble(path, "cannot create data directory", &format!("{error}{}", owner_hint(path, &error)))
+    })?;
     let lock = DirLock::exclusive(path).map_err(|error| Unusable {
         is_passing: !matches!(error, LockError::Held(_)),
         ..trouble(path, "data directory", &error)

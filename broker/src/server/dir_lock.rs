@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::io::Errno;
-use rustix::process::{Flock, FlockType, fcntl_getlk};
+use rustix::process::{Flock, FlockType, fcntl_getlk, getegid, geteuid};
 
 /// A data directory that nobody else takes while this lives.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub(crate) enum LockError {
     /// By that process, if the kernel can tell.
     #[error("{}", held(*.0))]
     Held(Option<i32>),
-    #[error("cannot open {}: {source}", path.display())]
+    #[error("cannot open {}: {source}{}", path.display(), owner_hint(path.parent().unwrap_or(path), source))]
     Open { path: PathBuf, source: io::Error },
     #[error("cannot lock {}: {source}", path.display())]
     Lock { path: PathBuf, source: io::Error },
@@ -36,6 +36,15 @@ fn held(by: Option<i32>) -> String {
         Some(pid) => format!("another broker runs on it, as process {pid}"),
         None => "another broker runs on it".to_owned(),
     }
+}
+
+/// What to add to an error about `dir` if it belongs to another user, as a fresh mount in a container does.
+pub(crate) fn owner_hint(dir: &Path, error: &io::Error) -> String {
+    if error.kind() != ErrorKind::PermissionDenied {
+        return String::new();
+    }
+    let (user, group) = (geteuid().as_raw(), getegid().as_raw());
+    format!("; user {user} needs to own the directory: `chown -R {user}:{group} {}`", dir.display())
 }
 
 impl DirLock {
@@ -75,5 +84,18 @@ impl LockError {
     /// There is no such file, so no broker has ever run there.
     pub(crate) fn is_absence(&self) -> bool {
         matches!(self, Self::Open { source, .. } if source.kind() == ErrorKind::NotFound)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn denied_directory_names_the_user_that_needs_it() {
+        let error = |kind: ErrorKind| LockError::Open { path: "/data/.lock".into(), source: kind.into() };
+        let chown = format!("`chown -R {}:{} /data`", geteuid().as_raw(), getegid().as_raw());
+        assert!(error(ErrorKind::PermissionDenied).to_string().ends_with(&chown));
+        assert!(!error(ErrorKind::NotFound).to_string().contains("chown"));
     }
 }
