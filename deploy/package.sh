@@ -3,7 +3,7 @@
 #
 # MILLSTREAM_BIN   packed into both; otherwise two are built, of which the tarball's is static
 #
-# Needs Debian's dpkg-dev and debhelper.
+# Needs Debian's dpkg-dev, debhelper and ca-certificates.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cd "$here/.."
@@ -55,6 +55,9 @@ tarball() {
   tar -C "$out" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -czf "$out/$name.tar.gz" "$name"
   # The container's image is made of it.
   rm -rf "$out/image" && mv "$out/$name" "$out/image"
+  mkdir "$out/image/empty"
+  # Mozilla's, not this machine's bundle, which may hold private CAs.
+  awk 1 /usr/share/ca-certificates/mozilla/*.crt > "$out/image/ca-certificates.crt"
 }
 
 licenses=$(mktemp)

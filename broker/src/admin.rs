@@ -18,7 +18,6 @@ use reactor::machine::no_thread;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
-use crate::config::values::Values;
 use crate::config::{Config, HttpListener};
 use crate::metrics::Snapshot;
 use crate::shard::{chores, here};
@@ -70,9 +69,10 @@ pub(crate) fn start(config: &Config, handle: Handle) -> io::Result<Control> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let listener = config.http.as_ref().map(|wanted| runtime.block_on(listen(wanted))).transpose()?;
     let address = listener.as_ref().map(TcpListener::local_addr).transpose()?;
-    let key = (config.http_tls && listener.is_some()).then(|| encrypted::key(&config.values)).transpose();
+    let key = (config.http_tls && listener.is_some())
+        .then(|| runtime.block_on(encrypted::key(&handle)))
+        .transpose();
     let key = key.map_err(|error| io::Error::other(format!("cannot serve HTTP: {error}")))?;
-    let encryption = key.map(|key| (key, config.values.clone()));
     let wants_login = config.http_login;
     let (stop, stopped) = oneshot::channel();
     let thread = thread::Builder::new().name("control".to_owned()).spawn(move || {
@@ -80,7 +80,7 @@ pub(crate) fn start(config: &Config, handle: Handle) -> io::Result<Control> {
             runtime.spawn(systemd::show_life(handle.clone(), patience));
         }
         if let Some(listener) = listener {
-            runtime.spawn(serve(Limited::new(listener), encryption, wants_login, handle));
+            runtime.spawn(serve(Limited::new(listener), key, wants_login, handle));
         }
         // No request is waited for: the cores have ended, and anybody can leave one unfinished.
         let _ = runtime.block_on(stopped);
@@ -97,17 +97,17 @@ async fn listen(wanted: &HttpListener) -> io::Result<TcpListener> {
         .map_err(|error| io::Error::new(error.kind(), format!("cannot serve HTTP on {wanted}: {error}")))
 }
 
-async fn serve(listener: Limited, encryption: Option<(Key, Values)>, wants_login: bool, handle: Handle) {
+async fn serve(listener: Limited, key: Option<Key>, wants_login: bool, handle: Handle) {
     let metrics = if wants_login { get(metrics_of_users) } else { get(metrics) };
     let routes = Router::new()
         .route("/metrics", metrics)
         .route("/livez", get(alive))
         .route("/readyz", get(alive))
-        .with_state(handle)
+        .with_state(handle.clone())
         .into_make_service_with_connect_info::<Peer>();
-    let served = match encryption {
+    let served = match key {
         None => axum::serve(listener, routes).await,
-        Some((key, values)) => match Encrypted::new(listener, key, values) {
+        Some(key) => match Encrypted::new(listener, key, handle) {
             Ok(listener) => axum::serve(listener, routes).await,
             Err(error) => Err(error),
         },

@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser, Subcommand};
 
 use failure::Failure;
@@ -102,7 +103,7 @@ enum Command {
 }
 
 pub(crate) fn run() -> ExitCode {
-    let done = match Arguments::parse().command {
+    let done = match Arguments::try_parse().unwrap_or_else(|error| without_secrets(error).exit()).command {
         Command::Start(arguments) => return start::run(&arguments),
         Command::Topic(arguments) => topic::run(&arguments),
         Command::Group(arguments) => group::run(&arguments),
@@ -125,6 +126,25 @@ pub(crate) fn run() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),
     }
+}
+
+/// A usage error quotes the argument. Beside a secret, that may be the secret or a part that the shell split off.
+fn without_secrets(mut error: clap::Error) -> clap::Error {
+    let quoted = match error.kind() {
+        ErrorKind::UnknownArgument => ContextKind::InvalidArg,
+        ErrorKind::ValueValidation => ContextKind::InvalidValue,
+        _ => return error,
+    };
+    let is_flag = error.get(quoted).is_some_and(|it| it.to_string().starts_with("--"));
+    let has_secret = std::env::args_os().skip(1).any(|argument| {
+        let argument = argument.to_string_lossy().to_lowercase();
+        ["password", "secret", "jaas", "keystore.key"].iter().any(|word| argument.contains(word))
+    });
+    if has_secret && !is_flag {
+        error.insert(quoted, ContextValue::String("[hidden]".to_owned()));
+        error.remove(ContextKind::Suggested);
+    }
+    error
 }
 
 fn completions(shell: clap_complete::Shell) -> Result<(), Failure> {

@@ -1,6 +1,7 @@
 //! What the broker was started with: read in layers, checked, and given as values with names.
 //!
-//! Later layers win: defaults, what a single node needs, `--dev`, the file, the environment, the command line. Everything
+//! Later layers win: defaults, what a single node needs, `--default`, `--dev`, the file, `KAFKA_` variables (in
+//! the container image), `MILLSTREAM_` variables, the command line. Everything
 //! that is wrong is told at once, with its place; only what Apache Kafka's own file says beyond what there is here is passed
 //! over. Nothing here touches the machine: texts come in, values go out.
 
@@ -15,6 +16,7 @@ mod file;
 pub(crate) mod groups;
 pub(crate) mod jaas;
 mod kafka_file;
+pub(crate) mod kafka_variables;
 mod layers;
 mod listeners;
 pub(crate) mod membership;
@@ -26,10 +28,13 @@ pub(crate) mod quotas;
 #[cfg(test)]
 mod reference;
 pub(crate) mod replication;
+mod restrictions;
 pub(crate) mod sasl;
+mod secrets;
 pub(crate) mod transactions;
 mod units;
 pub(crate) mod values;
+mod variables;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -46,7 +51,7 @@ use reactor::{CorePlan, Kind, Pin, Plan};
 
 use cores::planned_cores;
 use layers::Layers;
-pub(crate) use listeners::{HttpListener, Listener};
+pub(crate) use listeners::{HTTP, HttpListener, Listener};
 use values::{Problem, Values};
 
 /// Everything the broker was started with.
@@ -125,6 +130,8 @@ pub(crate) struct Config {
 pub(crate) struct Live {
     pub(crate) log_cleaner: LogCleaner,
     pub(crate) producer_id_expiration_ms: i64,
+    /// transaction.partition.verification.enable
+    pub(crate) verifies_transactions: bool,
 }
 
 /// `log.cleaner.*`, for all cores together.
@@ -166,6 +173,8 @@ pub(crate) struct CommandLine {
     pub(crate) shards: Option<usize>,
     /// `key=value`, in the order given.
     pub(crate) settings: Vec<String>,
+    /// As `settings`, but weaker than all other layers.
+    pub(crate) defaults: Vec<String>,
 }
 
 /// All that a configuration is made of.
@@ -173,7 +182,7 @@ pub(crate) struct CommandLine {
 pub(crate) struct Sources<'a> {
     /// The file's path, which may tell its format, and its content.
     pub(crate) file: Option<(&'a str, &'a [u8])>,
-    /// All variables; those that begin with `MILLSTREAM_` count.
+    /// All variables; those that begin with `MILLSTREAM_` count, and in the image those with `KAFKA_`.
     pub(crate) environment: Vec<(String, String)>,
     pub(crate) command_line: &'a CommandLine,
     /// How many CPUs this process may use.
@@ -237,11 +246,17 @@ impl Config {
 
     /// With what was set for this broker while it runs, or for all.
     pub(crate) fn values_now(&self, image: &Image) -> Values {
+        self.values_after(image, None)
+    }
+
+    /// As [`Config::values_now`], if the dynamic settings stored under this name were replaced by these.
+    pub(crate) fn values_after(&self, image: &Image, replaced: Option<(&str, &Overrides)>) -> Values {
         let node_id = self.node_id.to_string();
         // The later one wins.
-        let set = ["", node_id.as_str()]
-            .into_iter()
-            .filter_map(|name| image.configs.of(ResourceKind::Broker, name));
+        let set = ["", node_id.as_str()].into_iter().filter_map(|name| match replaced {
+            Some((other, after)) if other == name => Some(after),
+            _ => image.configs.of(ResourceKind::Broker, name),
+        });
         self.values.with_live(set)
     }
 
@@ -265,8 +280,8 @@ impl Config {
 }
 
 fn build(layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
-    let Layers { values, cores, kafkas, mut problems, mut warnings } = layers;
-    warnings.extend(kafkas.warnings());
+    let Layers { values, cores, kafkas, mut problems, mut warnings, .. } = layers;
+    warnings.extend(kafkas.iter().flat_map(kafka_file::Findings::warnings));
     warnings.extend(log_dirs(&values).iter().filter_map(|dir| warning_of(&dir.to_string_lossy())));
     problems.extend(check_roles(&values));
     problems.extend(groups::check(&values));
@@ -332,7 +347,7 @@ fn build(layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
         audit_log: access::AuditLog::of(&values),
         values,
         warnings,
-        notes: kafkas.notes(),
+        notes: kafkas.iter().flat_map(kafka_file::Findings::notes).collect(),
     })
 }
 
@@ -390,6 +405,7 @@ fn live(values: &Values) -> Live {
     Live {
         log_cleaner: log_cleaner(values),
         producer_id_expiration_ms: values.long("producer.id.expiration.ms"),
+        verifies_transactions: values.boolean("transaction.partition.verification.enable"),
     }
 }
 

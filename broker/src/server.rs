@@ -209,7 +209,7 @@ async fn lead(shard: &Rc<Shard>, start: &Start) -> Result<Vec<Listening>, Server
     shard.take_office(controller, &node, judged.assignments, left_behind).await.map_err(metadata)?;
     unsynced::begin(&shard.homes).await.map_err(storage)?;
     clear_leftovers(shard, &removed).await?;
-    shard.prepare_keys().await;
+    shard.prepare_keys().await.map_err(|(listener, source)| ServerError::Keys { listener, source })?;
     let open = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
         shard.own_coordinators::<Groups>();
         shard.own_coordinators::<Transactions>();

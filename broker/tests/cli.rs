@@ -153,10 +153,14 @@ fn settings_of_what_runs_are_shown_and_changed() {
         "topic orders has no setting no.such",
     );
     fails(
-        &broker.run(&["config", "set", "broker", "1", "num.io.threads=2"], b""),
+        &broker.run(&["config", "set", "broker", "1", "num.partitions=2"], b""),
         1,
         "while the broker runs",
     );
+    for split in [&["ssl.key.password:geheim"][..], &["ssl.key.password=", "geheim"]] {
+        let done = broker.run(&[&["config", "set", "broker", "1"], split].concat(), b"");
+        assert!(done.code == 2 && !done.err.contains("geheim"), "{done:?}");
+    }
     fails(&broker.run(&["config", "get", "broker", "orders"], b""), 2, "a broker is named by its id");
     fails(&broker.run(&["config", "set", "topic", "orders", "retention.ms"], b""), 2, "KEY=VALUE");
 }

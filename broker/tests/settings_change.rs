@@ -2,6 +2,8 @@
 #![allow(clippy::disallowed_methods, reason = "real processes, files and time")]
 
 use std::fs;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -20,6 +22,8 @@ use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
 use wire::{Heard, Wire, batch_of, frame};
 
+#[path = "cli/process.rs"]
+mod commands;
 #[path = "server/process.rs"]
 mod process;
 #[path = "server/wire.rs"]
@@ -155,7 +159,7 @@ fn a_brokers_setting_is_the_default_of_every_topic() {
     alter(wire, BROKER, "1", &[("message.max.bytes", None)]);
     assert_eq!(produced(wire, &big), STORED);
     assert_eq!(value(wire, TOPIC, "t", "max.message.bytes"), "5000");
-    let elsewhere = [("num.io.threads", Some("9"))];
+    let elsewhere = [("num.partitions", Some("9"))];
     assert_eq!(try_alter(wire, BROKER, "", &elsewhere), ErrorCode::INVALID_REQUEST);
 }
 
@@ -354,6 +358,10 @@ fn more_or_fewer_connections_are_let_in_from_the_next_one_on() {
     assert!(matches!(waiting.hear(Duration::from_millis(300)), Heard::Silence), "it is not its turn");
     alter(wire, BROKER, "1", &[("max.connections", None)]);
     assert!(matches!(waiting.hear(PATIENCE), Heard::Frame(_)));
+    let of_listener = "listener.name.plaintext.max.connections";
+    alter(wire, BROKER, "1", &[(of_listener, Some("1"))]);
+    assert!(!is_served(&server, Duration::from_millis(300)));
+    assert_eq!(value(wire, BROKER, "1", of_listener), "1");
 }
 
 #[test]
@@ -383,8 +391,9 @@ fn what_would_do_nothing_before_the_next_start_is_refused() {
     let server = Server::start("settings-refused", &[]);
     let wire = &mut Wire::connect(server.address());
     for (name, value) in [
-        ("log.cleaner.threads", "1"),
-        ("log.cleaner.io.buffer.size", "600000"),
+        ("num.io.threads", "many"),
+        ("listener.name.plaintext.ssl.client.auth", "required"),
+        ("listener.name.other.max.connections", "5"),
         ("log.cleaner.enable", "true"),
         ("group.consumer.session.timeout.ms", "50000"),
         ("log.cleaner.dedupe.buffer.size", "1048576"),
@@ -394,4 +403,89 @@ fn what_would_do_nothing_before_the_next_start_is_refused() {
     }
     alter(wire, BROKER, "", &[("log.cleaner.dedupe.buffer.size", Some("1048577"))]);
     alter(wire, BROKER, "1", &[("log.cleaner.io.buffer.load.factor", Some("0.5"))]);
+}
+
+#[test]
+fn settings_without_effect_are_stored_described_and_logged() {
+    let server = Server::start("settings-inert", &["--shards", "2"]);
+    let wire = &mut Wire::connect(server.address());
+    for (resource, name, text) in [
+        ("", "num.io.threads", "9"),
+        ("1", "log.cleaner.threads", "2"),
+        ("1", "log.flush.interval.messages", "1234"),
+        ("1", "log.flush.interval.ms", "9223372036854775807"),
+        ("1", "listener.name.plaintext.num.network.threads", "4"),
+    ] {
+        alter(wire, BROKER, resource, &[(name, Some(text))]);
+        assert_eq!(value(wire, BROKER, "1", name), text);
+        let log = server.said();
+        assert_eq!(
+            log.lines().filter(|it| it.contains(name) && it.contains("no effect")).count(),
+            1,
+            "{log}"
+        );
+    }
+}
+
+#[test]
+fn store_that_cannot_be_loaded_is_refused_before_it_is_stored() {
+    let fixture = |name: &str| format!("{}/tests/fixtures/tls/{name}", env!("CARGO_MANIFEST_DIR"));
+    let mut server = Server::start("settings-stores", &[]);
+    server.stop();
+    let settings = [
+        format!("listeners=PLAINTEXT://{},SSL://127.0.0.1:0", server.address()),
+        format!("ssl.keystore.location={}", fixture("server.pem")),
+        format!("ssl.truststore.location={}", fixture("ca.pem")),
+        "ssl.client.auth=required".to_owned(),
+    ];
+    server.set_arguments(&settings.iter().flat_map(|it| ["--set", it]).collect::<Vec<_>>());
+    server.start_again();
+    let wire = &mut Wire::connect(server.address());
+    let trust = "listener.name.ssl.ssl.truststore.location";
+    for (name, text) in [
+        (trust, fixture("missing.pem")),
+        (trust, fixture("README.md")),
+        ("listener.name.ssl.ssl.keystore.location", fixture("ca.pem")),
+        ("listener.name.ssl.ssl.key.password", "${file:/secrets:key}".to_owned()),
+        ("listener.name.sls.ssl.truststore.location", fixture("ca.pem")),
+    ] {
+        for resource in ["1", ""] {
+            let error = try_alter(wire, BROKER, resource, &[(name, Some(&text))]);
+            assert_eq!(error, ErrorCode::INVALID_REQUEST, "{name}={text}");
+        }
+    }
+    // The static trust store does not come back in the place of one that has gone.
+    let copy = server.data().with_file_name("trusted.pem");
+    fs::copy(fixture("stranger.pem"), &copy).expect("a file of ours");
+    alter(wire, BROKER, "1", &[(trust, copy.to_str())]);
+    server.stop();
+    fs::remove_file(&copy).expect("a file of ours");
+    assert!(server.refused().contains("the dynamic value cannot be put in force"));
+}
+
+#[test]
+fn audit_log_has_refusals_of_http_however_quiet_the_rest_is() {
+    let http = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a free port");
+    let settings = [
+        &format!("http_listen={http}"),
+        "http_login=true",
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users=User:ANONYMOUS",
+    ];
+    let server =
+        Server::start("settings-audit", &settings.iter().flat_map(|it| ["--set", it]).collect::<Vec<_>>());
+    assert_eq!(commands::run(&["user", "add", "eve", "-b", &server.bootstrap()], b"x").code, 0);
+    alter(&mut Wire::connect(server.address()), LOGGER, "1", &[("root", Some("ERROR"))]);
+    let began = Instant::now();
+    while !server.said().contains("User:eve is Denied operation = DESCRIBE") {
+        assert!(began.elapsed() < PATIENCE, "{}", server.said());
+        if let Ok(mut stream) = TcpStream::connect(http) {
+            // eve:x
+            stream.write_all(b"GET /metrics HTTP/1.0\r\nAuthorization: Basic ZXZlOng=\r\n\r\n").unwrap();
+            let mut response = String::new();
+            stream.read_to_string(&mut response).unwrap();
+            assert!(response.contains(" 403 "), "{response}");
+        }
+        thread::sleep(Duration::from_millis(50));
+    }
 }

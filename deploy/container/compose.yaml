@@ -13,7 +13,7 @@ services:
       MILLSTREAM_LISTENERS: PLAINTEXT://:9092,HOST://:9094
       MILLSTREAM_ADVERTISED_LISTENERS: PLAINTEXT://broker:9092,HOST://localhost:9094
       MILLSTREAM_LISTENER_SECURITY_PROTOCOL_MAP: PLAINTEXT:PLAINTEXT,HOST:PLAINTEXT
-    # There are no passwords yet: the ports are open to this machine alone.
+    # No login is configured, so the ports are open to this machine alone.
     ports: ["127.0.0.1:9094:9094", "127.0.0.1:9644:9644"]
     volumes: ["data:/var/lib/millstream"]
     healthcheck:

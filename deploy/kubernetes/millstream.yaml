@@ -44,7 +44,7 @@ metadata:
   labels: {app.kubernetes.io/name: millstream}
 spec:
   serviceName: millstream
-  # More would be clusters of their own: nothing is replicated yet.
+  # More would be clusters of their own: brokers of one cluster need separate controllers.
   replicas: 1
   selector:
     matchLabels: {app.kubernetes.io/name: millstream}

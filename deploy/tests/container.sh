@@ -22,11 +22,11 @@ builds() {
     [ "$(podman inspect -f '{{.User}}' millstream)" = 65532:65532 ]
 }
 
-# start NAME PROFILE    as compose.yaml does, on a port of its own
+# start NAME PROFILE    with the image's own command, on a port that a KAFKA_ variable names
 start() {
   port=$(cd "$here" && python3 -c 'from broker import free_port; print(free_port())')
   podman run -d --name "$1" --network=host "${limits[@]}" --read-only --cap-drop=all --security-opt=no-new-privileges \
-    --security-opt="seccomp=$2" millstream start --data-dir /var/lib/millstream --listen "127.0.0.1:$port" || return
+    --security-opt="seccomp=$2" -e "KAFKA_LISTENERS=PLAINTEXT://127.0.0.1:$port" -e MILLSTREAM_HTTP_LISTEN=127.0.0.1:0 millstream || return
   for _ in $(seq 100); do podman logs "$1" 2>&1 | grep -q '^Try:' && return; sleep 0.1; done
   podman logs "$1"
   return 1
@@ -47,8 +47,11 @@ without_io_uring() {
   start portable "$scratch/seccomp.json" && serves portable portable
 }
 
+has_ca_certificates() { podman cp ring:/etc/ssl/certs/ca-certificates.crt "$scratch/ca.crt" && grep -q 'BEGIN CERTIFICATE' "$scratch/ca.crt"; }
+
 check "the image is built, and is not root's" builds
 why=$(podman run --rm --network=host "${limits[@]}" millstream --version 2>&1) || { echo "skip $client: no container runs here: $(tail -1 <<< "$why")"; exit $((failed > 0)); }
 check "it serves records on io_uring, with the profile that comes along" with_io_uring
+check "it has the certificates of public CAs" has_ca_certificates
 check "it serves records where io_uring is forbidden" without_io_uring
 exit $((failed > 0))

@@ -1,11 +1,13 @@
-//! Settings that a broker, or all of them, can be given while it runs: the defaults of topics' settings, and a few of its
-//! own.
+//! Settings that a broker, or all of them, can be given while it runs: the defaults of topics' settings, a few of its
+//! own, and those that have no effect here.
+
+mod inert;
 
 use crate::group_settings;
 use crate::metadata::Layers;
 use crate::setting::Default::{Null, Text};
 use crate::setting::Importance::{Low, Medium};
-use crate::setting::Kind::{self, Double, Int, Long, Password};
+use crate::setting::Kind::{self, Boolean, Double, Int, Long, Password};
 use crate::setting::Standing::Honoured;
 use crate::setting::Valid::{self, AddressLimits, Any, AtLeast};
 use crate::setting::{Invalid, Setting};
@@ -47,6 +49,17 @@ pub const LIVE_SETTINGS: &[Setting] = &[
         "Most new connections a second; more of them wait."),
     Setting { importance: Low, ..live("producer.id.expiration.ms", Int, "86400000", AtLeast(1),
         "How long an idle producer's sequence numbers are remembered.") },
+    Setting { importance: Low, ..live("transaction.partition.verification.enable", Boolean, "true", Any,
+        "Whether a produce of an old client is checked to belong to a transaction.") },
+];
+
+/// They exist only as dynamic settings.
+#[rustfmt::skip]
+const REPLICATION_RATES: &[Setting] = &[
+    live("leader.replication.throttled.rate", Long, "9223372036854775807", AtLeast(0),
+        "Most bytes a second that a leader sends to throttled replicas."),
+    live("follower.replication.throttled.rate", Long, "9223372036854775807", AtLeast(0),
+        "Most bytes a second that throttled replicas fetch."),
 ];
 
 /// What Kafka wants for the keys of each of its threads.
@@ -75,12 +88,39 @@ pub const LISTENER_PREFIX: &str = "listener.name.";
 
 /// The setting of that name, if it can change while the broker runs.
 pub fn find(name: &str) -> Option<Setting> {
-    own(name).or_else(|| changeable_default(name)).or_else(|| key_setting(name))
+    let rate = || REPLICATION_RATES.iter().copied().find(|setting| setting.name == name);
+    let acting = own(name).or_else(|| changeable_default(name)).or_else(rate);
+    acting.or_else(|| key_setting(name)).or_else(|| listener_limit(name)).or_else(|| without_effect(name))
+}
+
+/// The listener in a name, and what follows it.
+pub fn split_listener(name: &str) -> Option<(&str, &str)> {
+    name.strip_prefix(LISTENER_PREFIX)?.split_once('.')
+}
+
+/// As [`find`], of a listener's limits on connections.
+pub fn listener_limit(name: &str) -> Option<Setting> {
+    let (_, limit) = split_listener(name)?;
+    own(limit).filter(|_| ["max.connections", "max.connection.creation.rate"].contains(&limit))
+}
+
+/// As [`find`], of those that are only stored.
+pub fn without_effect(name: &str) -> Option<Setting> {
+    let cluster_wide = match split_listener(name) {
+        Some((_, own)) => inert::cluster_wide(own).filter(|_| own == "num.network.threads"),
+        None => inert::cluster_wide(name),
+    };
+    cluster_wide.or_else(|| per_broker_only(name))
+}
+
+/// As [`find`], of those that cannot be set for all brokers.
+pub fn per_broker_only(name: &str) -> Option<Setting> {
+    inert::per_broker(split_listener(name).map_or(name, |(_, own)| own))
 }
 
 /// As [`find`], of a listener's keys.
 pub fn key_setting(name: &str) -> Option<Setting> {
-    let (_, own) = name.strip_prefix(LISTENER_PREFIX)?.split_once('.')?;
+    let (_, own) = split_listener(name)?;
     KEY_SETTINGS.iter().copied().find(|setting| setting.name == own)
 }
 
@@ -148,7 +188,7 @@ mod tests {
             assert_eq!(find(setting.name).map(|found| found.name), Some(setting.name));
         }
         assert!(find("log.retention.ms").is_some());
-        assert!(find("num.io.threads").is_none());
+        assert!(find("num.partitions").is_none());
     }
 
     #[test]

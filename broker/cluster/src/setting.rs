@@ -238,6 +238,14 @@ impl Setting {
     }
 }
 
+/// Whether a text has a `${...}` in it, or a `${name:` that lacks its closing brace.
+pub fn has_reference(text: &str) -> bool {
+    text.split("${").skip(1).any(|rest| {
+        let behind_name = rest.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "._-".contains(c));
+        rest.contains('}') || behind_name.len() < rest.len() && behind_name.starts_with(':')
+    })
+}
+
 /// Reads `10.0.0.1:5, ::1:7`. None if it makes no sense; names of hosts make none, for nobody asks for their addresses here.
 pub fn address_limits(text: &str) -> Option<BTreeMap<IpAddr, usize>> {
     let pair = |one: &str| {

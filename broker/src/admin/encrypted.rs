@@ -5,21 +5,23 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::serve::Listener;
-use tokio::sync::mpsc;
-use tokio::time::{interval, timeout};
+use reactor::Handle;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::limited::{Admitted, Limited};
+use crate::config::HTTP;
 use crate::config::values::Values;
+use crate::shard::here;
 use crate::shard::keys::ssl_settings;
 use crate::transport::key::Key;
-use crate::transport::stores::StoreError;
 
-/// As the names of settings have it.
-const LISTENER: &str = "http";
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// A core may be busy with recovery for longer than one request to it waits.
+const ATTEMPTS_AT_START: usize = 12;
 /// Connections that have their keys and are not taken yet.
 const SHAKEN_MAX: usize = 16;
 
@@ -30,16 +32,31 @@ pub(super) struct Encrypted {
     address: SocketAddr,
 }
 
-/// It blocks.
-pub(super) fn key(values: &Values) -> Result<Key, StoreError> {
-    Key::of_server(ssl_settings(values, LISTENER)?)
+/// By the settings in force, dynamic ones included. It blocks.
+pub(super) async fn key(handle: &Handle) -> Result<Key, String> {
+    for _ in 0..ATTEMPTS_AT_START {
+        if let Some(values) = values_now(handle).await {
+            return ssl_settings(&values, HTTP).and_then(Key::of_server).map_err(|error| error.to_string());
+        }
+    }
+    Err("core 0 does not respond".to_owned())
+}
+
+async fn values_now(handle: &Handle) -> Option<Values> {
+    let now = || {
+        let shard = here();
+        shard.config.values_now(&shard.image.borrow())
+    };
+    super::ask(handle, [0].into_iter(), now).await.pop().flatten()
 }
 
 impl Encrypted {
-    pub(super) fn new(listener: Limited, key: Key, values: Values) -> io::Result<Self> {
+    pub(super) fn new(listener: Limited, key: Key, handle: Handle) -> io::Result<Self> {
         let address = listener.local_addr()?;
         let (say, shaken) = mpsc::channel(SHAKEN_MAX);
-        tokio::spawn(accept(listener, key, values, say));
+        let (renewed, current) = watch::channel(key.clone());
+        tokio::spawn(renew(key, handle, renewed));
+        tokio::spawn(accept(listener, current, say));
         Ok(Self { shaken, address })
     }
 }
@@ -57,25 +74,32 @@ impl Listener for Encrypted {
     }
 }
 
-async fn accept(mut listener: Limited, mut key: Key, values: Values, say: mpsc::Sender<Shaken>) {
-    let mut looking = interval(LOOK_EVERY);
+async fn accept(mut listener: Limited, key: watch::Receiver<Key>, say: mpsc::Sender<Shaken>) {
     loop {
-        tokio::select! {
-            (stream, peer) = listener.accept() => {
-                let (acceptor, say) = (TlsAcceptor::from(key.side.clone()), say.clone());
-                tokio::spawn(async move {
-                    match timeout(HANDSHAKE_MAX, acceptor.accept(stream)).await {
-                        Ok(Ok(stream)) => _ = say.send((stream, peer)).await,
-                        Ok(Err(error)) => tracing::info!(%peer, %error, "no TLS with this client of HTTP"),
-                        Err(_) => {}
-                    }
-                });
-            },
-            _ = looking.tick() => match ssl_settings(&values, LISTENER).and_then(|settings| key.renew(settings)) {
-                Ok(false) => {}
-                Ok(true) => tracing::info!("HTTP has new keys"),
-                Err(error) => tracing::error!(%error, "new keys cannot be used for HTTP; the old ones stay"),
-            },
+        let (stream, peer) = listener.accept().await;
+        let (acceptor, say) = (TlsAcceptor::from(key.borrow().side.clone()), say.clone());
+        tokio::spawn(async move {
+            match timeout(HANDSHAKE_MAX, acceptor.accept(stream)).await {
+                Ok(Ok(stream)) => _ = say.send((stream, peer)).await,
+                Ok(Err(error)) => tracing::info!(%peer, %error, "no TLS with this client of HTTP"),
+                Err(_) => {}
+            }
+        });
+    }
+}
+
+/// A task of its own, so that a stuck core does not delay health checks.
+async fn renew(mut key: Key, handle: Handle, renewed: watch::Sender<Key>) {
+    loop {
+        sleep(LOOK_EVERY).await;
+        let Some(values) = values_now(&handle).await else { continue };
+        match ssl_settings(&values, HTTP).and_then(|settings| key.renew(settings)) {
+            Ok(false) => {}
+            Ok(true) => {
+                renewed.send_replace(key.clone());
+                tracing::info!("HTTP has new keys");
+            }
+            Err(error) => tracing::error!(%error, "new keys cannot be used for HTTP; the old ones stay"),
         }
     }
 }

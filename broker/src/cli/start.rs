@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use super::failure::Failure;
 use super::logging::{self, LogFormat};
-use crate::config::{CommandLine, Config, Sources};
+use crate::config::{CommandLine, Config, Sources, kafka_variables};
 use crate::server;
 
 #[derive(clap::Args)]
@@ -37,6 +37,9 @@ pub(crate) struct Arguments {
     /// One setting, over file and environment; may be repeated
     #[arg(long = "set", value_name = "KEY=VALUE")]
     settings: Vec<String>,
+    /// One setting that holds unless anything else gives it; may be repeated
+    #[arg(long = "default", value_name = "KEY=VALUE")]
+    defaults: Vec<String>,
     /// Form of the log lines on standard error
     #[arg(long, value_enum, default_value_t)]
     log_format: LogFormat,
@@ -51,6 +54,7 @@ pub(crate) fn run(arguments: &Arguments) -> ExitCode {
         http: arguments.http.clone(),
         shards: arguments.shards,
         settings: arguments.settings.clone(),
+        defaults: arguments.defaults.clone(),
     };
     let config = match configured(arguments.config.as_deref(), &command_line) {
         Ok(config) => config,
@@ -81,6 +85,11 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
 /// Defaults, the file, the environment, the command line: what comes later counts more.
 #[allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
 pub(crate) fn configured(file: Option<&Path>, command_line: &CommandLine) -> Result<Config, String> {
+    let environment: Vec<_> = std::env::vars_os().filter_map(as_text).collect();
+    let mounted = Path::new(kafka_variables::MOUNTED_FILE);
+    // One that cannot be looked at is an error below: it may hold the security settings.
+    let is_mounted = || kafka_variables::are_read(&environment) && !matches!(mounted.try_exists(), Ok(false));
+    let file = file.or_else(|| is_mounted().then_some(mounted));
     let content = match file {
         Some(path) => {
             let content = std::fs::read(path);
@@ -92,7 +101,7 @@ pub(crate) fn configured(file: Option<&Path>, command_line: &CommandLine) -> Res
     let host_name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let sources = Sources {
         file: content.as_deref().map(|content| (name.as_str(), content)),
-        environment: std::env::vars_os().filter_map(as_text).collect(),
+        environment,
         command_line,
         cpus: reactor::machine::allowed_cpus().map_or(1, |allowed| allowed.cores()),
         host_name: host_name.trim(),

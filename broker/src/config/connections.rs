@@ -38,11 +38,12 @@ impl ConnectionLimits {
     pub(super) fn of(values: &Values, listeners: &[Listener]) -> Self {
         let narrowed = |it: &Listener| (it.name.clone(), Limit::of(&values.narrowed_to(&it.name)));
         let by_address = values.text("max.connections.per.ip.overrides").unwrap_or_default();
+        let by_address = address_limits(&by_address).unwrap_or_default();
         Self {
             all: Limit::of(values),
             by_listener: listeners.iter().map(narrowed).collect(),
             per_address: values.size("max.connections.per.ip"),
-            by_address: address_limits(&by_address).unwrap_or_default(),
+            by_address: by_address.into_iter().map(|(address, it)| (address.to_canonical(), it)).collect(),
         }
     }
 

@@ -8,7 +8,7 @@ use super::values::{Problem, Values};
 use super::{Core, IDS_PER_BROKER, Listener, or_told};
 
 /// More cores than this are a mistake.
-const CORES_MAX: usize = 1024;
+pub(super) const CORES_MAX: usize = 1024;
 
 pub(super) fn planned_cores(
     values: &Values,

@@ -1,6 +1,6 @@
 //! What DescribeConfigs answers about a broker: every setting, its value, and where that comes from.
 
-use cluster::live_settings::key_setting;
+use cluster::live_settings;
 use cluster::metadata::configs::DescribedSynonym;
 use cluster::metadata::{Described, Image, Overrides, ResourceKind, Source};
 
@@ -19,9 +19,16 @@ pub(crate) fn broker(values: &Values, node_id: i32, image: &Image) -> Vec<Descri
     lines.extend(
         OF_THE_AUTHORIZER.iter().filter(|name| values.given(name).is_some()).map(|name| unknown(name)),
     );
-    let of_listeners = layers.broker.into_iter().flat_map(Overrides::iter);
-    let of_listeners = of_listeners.filter(|(name, _)| key_setting(name).is_some());
-    lines.extend(of_listeners.map(|(name, text)| set(name, text, Source::DynamicBroker)));
+    // Listeners' own, internal ones and throttles are described only while they are set.
+    for (overrides, source) in
+        [(layers.broker, Source::DynamicBroker), (layers.all_brokers, Source::DynamicDefault)]
+    {
+        for (name, text) in overrides.into_iter().flat_map(Overrides::iter) {
+            if live_settings::find(name).is_some() && lines.iter().all(|line| line.name != name) {
+                lines.push(set(name, text, source));
+            }
+        }
+    }
     lines.sort_by(|a, b| a.name.cmp(&b.name));
     lines
 }
@@ -53,7 +60,7 @@ pub(crate) fn all_brokers(image: &Image) -> Vec<Described> {
 /// What was set while the broker runs.
 fn set(name: &str, text: &str, source: Source) -> Described {
     let row = broker_settings::find(name);
-    let setting = row.map(|row| row.setting).or_else(|| key_setting(name));
+    let setting = row.map(|row| row.setting).or_else(|| live_settings::find(name));
     // Kafka: a setting that nobody knows might be a secret.
     let is_sensitive = setting.is_none_or(|setting| setting.kind.is_sensitive());
     let value = (!is_sensitive).then(|| text.to_owned());

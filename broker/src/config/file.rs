@@ -31,6 +31,13 @@ pub(super) struct Entry {
     pub(super) value_at: Origin,
 }
 
+impl Entry {
+    /// One that is not in a file.
+    pub(super) fn at(origin: Origin, name: &str, text: String) -> Self {
+        Self { name: name.to_owned(), text, name_at: origin.clone(), value_at: origin }
+    }
+}
+
 /// The table of a core's own settings.
 const CORE: &str = "core";
 

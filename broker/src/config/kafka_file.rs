@@ -5,30 +5,42 @@ use cluster::setting::Standing;
 
 use super::broker_settings::{self, REPLICATION_FACTORS};
 use super::file::Entry;
-use super::listeners;
-use super::values::{Problem, Values, Wrong, names, nearest};
+use super::restrictions::Restrictions;
+use super::secrets;
+use super::values::{Origin, Problem, Values, Wrong, names, nearest};
 
-/// What was found in a file.
+/// What was found in a file, or in `KAFKA_` variables.
 #[derive(Default)]
 pub(super) struct Findings {
+    /// The file's path, or what else messages call the source.
     path: String,
     /// Of what has no meaning here: why, and the settings.
     without_effect: Vec<(&'static str, Vec<String>)>,
     not_yet: Vec<String>,
-    unknown: Vec<String>,
+    unknown: Vec<Entry>,
     held: Vec<Held>,
 }
 
-/// Something that must not be passed over, unless a later layer has a say about a setting.
+/// Something that must not be passed over.
 struct Held {
-    unless_given: &'static str,
+    unless: Unless,
     problem: Problem,
+}
+
+enum Unless {
+    /// Any layer gives this setting.
+    Given(&'static str),
+    /// A later layer gives the same setting.
+    Overridden(String),
+    /// As `Overridden`, or nothing depends on who a client is.
+    OverriddenOrAnonymous(String),
 }
 
 /// What must not be passed over, the value that asks for nothing, and why.
 const PROTECTED: &[(&str, &str, &str)] = &[
     ("create.topic.policy.class.name", "", NO_POLICY),
     ("alter.config.policy.class.name", "", NO_POLICY),
+    ("client.quota.callback.class", "", NO_POLICY),
     (
         "remote.log.storage.system.enable",
         "false",
@@ -49,18 +61,34 @@ const REPLACED: &[(&str, &str)] = &[
 const OF_IDENTITY: &[&str] =
     &["principal.builder.class", "sasl.oauthbearer.jwt.validator.class", "ssl.engine.factory.class"];
 
+/// Kafka's own classes for these, which do what is done here.
+const BUILT_IN: &[&str] = &[
+    "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
+    "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",
+    "org.apache.kafka.common.security.oauthbearer.ClientJwtValidator",
+    "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory",
+    "",
+];
+
 const QUOTED: &str = "quotation marks belong to the value in this format: take them away";
 const NO_ZOOKEEPER: &str = "metadata is kept in Kafka's metadata log, not in ZooKeeper";
 
 impl Findings {
-    /// Gives all values that there are settings for. What is wrong with one is returned.
-    pub(super) fn of(path: &str, entries: Vec<Entry>, values: &mut Values) -> (Self, Vec<Problem>) {
-        let mut findings = Self { path: path.to_owned(), ..Self::default() };
-        let mut problems = Vec::new();
-        if let Some(first) = entries.first().filter(|_| !entries.iter().any(|entry| is_known(&entry.name))) {
-            let message = "nothing in this file is a setting of a broker: is it the right one?".to_owned();
-            return (findings, vec![Problem { origin: first.name_at.clone(), message }]);
-        }
+    /// Refuses a file without any setting of a broker.
+    pub(super) fn wrong_file(entries: &[Entry]) -> Option<Problem> {
+        let first = entries.first().filter(|_| !entries.iter().any(|entry| is_known(&entry.name)))?;
+        let message = "nothing in this file is a setting of a broker: is it the right one?".to_owned();
+        Some(Problem { origin: first.name_at.clone(), message })
+    }
+
+    /// Gives all values that there are settings for.
+    pub(super) fn of(
+        path: String,
+        entries: Vec<Entry>,
+        values: &mut Values,
+        problems: &mut Vec<Problem>,
+    ) -> Self {
+        let mut findings = Self { path, ..Self::default() };
         for entry in entries {
             let refused = Some(QUOTED).filter(|_| is_honoured(&entry.name) && is_quoted(&entry.text));
             if let Some(message) = refused {
@@ -74,7 +102,7 @@ impl Findings {
                 Err(Wrong::Name(_)) => findings.unknown(entry),
             }
         }
-        (findings, problems)
+        findings
     }
 
     fn taken(&mut self, name: &str) {
@@ -94,20 +122,19 @@ impl Findings {
     }
 
     fn not_yet(&mut self, entry: Entry) {
-        let name = &entry.name;
-        if let Some((setting, nothing, why)) = PROTECTED.iter().find(|(setting, ..)| setting == name) {
+        let name = entry.name.strip_prefix("kafka.").unwrap_or(&entry.name).to_owned();
+        let mut hold = |unless, message| {
+            self.held.push(Held { unless, problem: Problem { origin: entry.name_at.clone(), message } });
+        };
+        if let Some((_, nothing, why)) = PROTECTED.iter().find(|(setting, ..)| *setting == name) {
             let message = format!("`{name}`: {why}; to start all the same, say `--set {name}={nothing}`");
-            let problem = Problem { origin: entry.name_at, message };
-            return self.held.push(Held { unless_given: setting, problem });
+            return hold(Unless::Overridden(name), message);
         }
-        // Those of Kafka's own do what is done here.
-        let is_plug_in = !entry.text.trim().starts_with("org.apache.kafka.");
-        if let Some(setting) = OF_IDENTITY.iter().find(|setting| is_plug_in && name.ends_with(**setting)) {
+        if OF_IDENTITY.iter().any(|it| name.ends_with(it)) && !BUILT_IN.contains(&entry.text.trim()) {
             let message = format!("`{name}`: {NO_POLICY}; to start all the same, take it out");
-            self.held
-                .push(Held { unless_given: setting, problem: Problem { origin: entry.name_at, message } });
+            hold(Unless::OverriddenOrAnonymous(name.clone()), message);
         }
-        self.not_yet.push(entry.name);
+        self.not_yet.push(name);
     }
 
     fn unknown(&mut self, entry: Entry) {
@@ -117,23 +144,32 @@ impl Findings {
                            Kafka to KRaft first, as its version 3.9 can. For a new, empty cluster put \
                            `process.roles=broker,controller` in the place of `zookeeper.connect`";
             let problem = Problem { origin: entry.name_at.clone(), message: message.to_owned() };
-            self.held.push(Held { unless_given: "process.roles", problem });
+            self.held.push(Held { unless: Unless::Given("process.roles"), problem });
         }
         if name.starts_with("zookeeper.") {
             self.has_no_effect(name, NO_ZOOKEEPER);
         } else {
-            let replaced = REPLACED.iter().find(|(old, _)| *old == name);
-            let hint = replaced.map(|(_, new)| format!("`{new}` took its place"));
-            let hint = hint.or_else(|| nearest(name, names()).map(|near| format!("did you mean `{near}`?")));
-            self.unknown.push(hint.map_or_else(|| name.to_owned(), |hint| format!("{name} ({hint})")));
+            self.unknown.push(entry);
         }
     }
 
     /// What still stands against a start once all layers have been read.
-    pub(super) fn refusals(&mut self, values: &Values) -> Vec<Problem> {
-        let held = std::mem::take(&mut self.held).into_iter();
-        let held = held.filter(|held| !OF_IDENTITY.contains(&held.unless_given) || asks_who_comes(values));
-        held.filter(|held| values.given(held.unless_given).is_none()).map(|held| held.problem).collect()
+    pub(super) fn refusals(&self, values: &Values, restrictions: &Restrictions<'_>) -> Vec<Problem> {
+        let stands = |held: &&Held| {
+            let layer = held.problem.origin.layer();
+            let is_overridden =
+                |name: &str| values.given_as(name).is_some_and(|it| it.origin.layer() > layer);
+            match &held.unless {
+                Unless::Given(name) => values.given(name).is_none(),
+                Unless::Overridden(name) => !is_overridden(name),
+                Unless::OverriddenOrAnonymous(name) => {
+                    !is_overridden(name) && restrictions.identify_clients()
+                }
+            }
+        };
+        let misspelt =
+            self.unknown.iter().filter_map(|it| restrictions.misspelt(&it.name, &it.text, &it.name_at));
+        self.held.iter().filter(stands).map(|held| held.problem.clone()).chain(misspelt).collect()
     }
 
     /// A line for each reason why something has no effect and needs none.
@@ -146,22 +182,33 @@ impl Findings {
 
     /// What somebody may miss.
     pub(super) fn warnings(&self) -> Vec<String> {
+        let unknown: Vec<String> = self.unknown.iter().map(shown).collect();
         let lines = [
             ("not supported yet, and passed over", &self.not_yet),
-            ("no settings of a broker, and passed over", &self.unknown),
+            ("no settings of a broker, and passed over", &unknown),
         ];
         let said = lines.into_iter().filter(|(_, names)| !names.is_empty());
         said.map(|(what, names)| format!("{}: {what}: {}", self.path, names.join(", "))).collect()
     }
 }
 
-/// Whether any listener has TLS or logins.
-fn asks_who_comes(values: &Values) -> bool {
-    let protocols = listeners::protocols(values).unwrap_or_default();
-    values.list("listeners").unwrap_or_default().iter().any(|listener| {
-        let name = listener.split(':').next().unwrap_or_default().to_uppercase();
-        protocols.get(&name).is_some_and(|it| it.is_encrypted() || it.wants_login())
-    })
+/// An unknown name with a hint; or only its place, if it may be a line of a secret that was pasted in.
+fn shown(entry: &Entry) -> String {
+    let name = entry.name.as_str();
+    let replaced = REPLACED.iter().find(|(old, _)| *old == name);
+    let hint = replaced.map(|(_, new)| format!("`{new}` took its place"));
+    let near = || nearest(&name.to_lowercase(), names()).map(|near| format!("did you mean `{near}`?"));
+    let hint = hint.or_else(near).map(|hint| format!(" ({hint})")).unwrap_or_default();
+    let has_value = !entry.text.trim_matches(['=', ' ']).is_empty();
+    match &entry.name_at {
+        Origin::File { .. }
+            if has_value && secrets::is_name(name) && (name.contains('.') || !hint.is_empty()) =>
+        {
+            format!("{name}{hint}")
+        }
+        Origin::File { line, .. } => format!("line {line}{hint}"),
+        variable => format!("{variable}{hint}"),
+    }
 }
 
 /// To Kafka's brokers of any time, or to this one.

@@ -1,13 +1,16 @@
 //! Where settings come from, and which of those places wins.
 
-use super::values::{self, Origin, Problem, Values, Wrong};
-use super::{
-    CommandLine, ConfigError, REPLICAS, Sources, broker_settings, file, kafka_file, listeners, providers,
-};
+use std::path::Path;
 
-const VARIABLES: &str = "MILLSTREAM_";
-/// Variables that are read elsewhere.
-const OTHER_VARIABLES: &[&str] = &["MILLSTREAM_LOG", "MILLSTREAM_CONFIG", "MILLSTREAM_BOOTSTRAP"];
+use super::file::{self, Entry};
+use super::kafka_file::Findings;
+use super::providers::{Elsewhere, Providers};
+use super::restrictions::Restrictions;
+use super::values::{Origin, Problem, Values, Wrong};
+use super::variables::{self, Meaning};
+use super::{
+    CommandLine, ConfigError, REPLICAS, Sources, broker_settings, kafka_variables, listeners, secrets,
+};
 
 /// The layers, one after the other.
 #[derive(Default)]
@@ -15,25 +18,51 @@ pub(super) struct Layers {
     pub(super) values: Values,
     /// What each `[[core]]` says.
     pub(super) cores: Vec<Values>,
-    /// In Apache Kafka's own file.
-    pub(super) kafkas: kafka_file::Findings,
+    /// In Apache Kafka's own file and variables.
+    pub(super) kafkas: Vec<Findings>,
     pub(super) problems: Vec<Problem>,
     pub(super) warnings: Vec<String>,
+    /// `MILLSTREAM_` variables of no setting.
+    unknown_variables: Vec<Entry>,
+}
+
+/// Settings from one place, not yet interpreted.
+struct Source {
+    kind: Kind,
+    entries: Vec<Entry>,
+}
+
+enum Kind {
+    /// An unknown name is an error.
+    Strict,
+    /// Written for Apache Kafka; with what messages call it.
+    Kafkas(String),
+    Core(usize),
+    /// Named by their variables, which can be resolved only when all listeners are known.
+    ListenerVariables,
 }
 
 impl Layers {
     pub(super) fn read(sources: &Sources<'_>) -> Result<Self, ConfigError> {
         let mut layers = Self::default();
-        if sources.command_line.dev {
-            layers.dev();
+        let elsewhere = Elsewhere { environment: &sources.environment, read: sources.read };
+        let mut all = layers.collect(sources, &elsewhere);
+        let mut entries: Vec<_> = all.iter_mut().map(|source| &mut source.entries).collect();
+        let mut providers = Providers::take(&mut entries, &mut layers.problems, &mut layers.warnings);
+        for entry in entries.into_iter().flatten() {
+            layers.problems.extend(providers.fill_in(entry, &elsewhere).err());
         }
-        layers.file(sources);
-        layers.environment(&sources.environment);
-        layers.command_line(sources.command_line);
-        layers.problems.extend(layers.kafkas.refusals(&layers.values));
+        for source in all {
+            layers.apply(source);
+        }
+        layers.listeners_from_advertised();
+        layers.problems.extend(providers.unresolved_secrets(&layers.values));
+        layers.check_restrictions();
         if !layers.problems.is_empty() {
+            layers.problems.iter_mut().for_each(|problem| providers.hide_value(problem));
             return Err(ConfigError(layers.problems));
         }
+        layers.warn_of_default_directory(sources);
         layers.number();
         match layers.is_member() {
             true => layers.number_of_old(),
@@ -42,49 +71,59 @@ impl Layers {
         Ok(layers)
     }
 
-    fn give(&mut self, name: &str, text: &str, at: Origin) {
-        if let Err(wrong) = self.values.give(name, text, at.clone()) {
-            self.problems.push(Problem { origin: at, message: wrong.message() });
+    /// The weakest first, but for the variables that wait for the listeners.
+    fn collect(&mut self, sources: &Sources<'_>, elsewhere: &Elsewhere<'_>) -> Vec<Source> {
+        let strict = |entries| Source { kind: Kind::Strict, entries };
+        let command_line = sources.command_line;
+        let mut all = vec![strict(self.assignments("--default", &command_line.defaults, Origin::Default))];
+        if command_line.dev {
+            all.push(strict(dev()));
         }
-    }
-
-    /// A broker to try things on.
-    fn dev(&mut self) {
-        let preset =
-            [("log.dir", "millstream-data"), ("listeners", "PLAINTEXT://127.0.0.1:9092"), ("pinning", "off")];
-        for (name, text) in preset {
-            self.give(name, text, Origin::Dev);
+        all.extend(self.file(sources));
+        if kafka_variables::are_read(&sources.environment) {
+            let entries = kafka_variables::entries(elsewhere, &mut self.problems);
+            all.push(Source { kind: Kind::Kafkas("KAFKA_ variables".to_owned()), entries });
+        } else {
+            self.warnings.extend(kafka_variables::not_read(&sources.environment));
         }
-    }
-
-    fn file(&mut self, sources: &Sources<'_>) {
-        let Some((path, bytes)) = sources.file else { return };
-        let mut file = match file::read(path, bytes) {
-            Ok(file) => file,
-            Err(problems) => return self.problems.extend(problems),
-        };
-        let elsewhere = providers::Elsewhere { environment: &sources.environment, read: sources.read };
-        self.problems.extend(providers::fill_in(&mut file.entries, &elsewhere));
-        if file.is_kafkas {
-            self.warn_of_folders(&file.entries, bytes);
-            let (findings, problems) = kafka_file::Findings::of(path, file.entries, &mut self.values);
-            self.kafkas = findings;
-            return self.problems.extend(problems);
-        }
-        for entry in file.entries {
-            self.file_entry(entry, Values::give, None);
-        }
-        for entries in file.cores {
-            let core = self.cores.len();
-            self.cores.push(Values::default());
-            for entry in entries {
-                self.file_entry(entry, Values::give_core, Some(core));
+        let mut others = Vec::new();
+        for (variable, text) in &sources.environment {
+            let entry = |name: &str| Entry::at(Origin::Environment(variable.clone()), name, text.clone());
+            match variables::meaning(variable) {
+                Some(Meaning::Setting(name)) => all.push(strict(vec![entry(&name)])),
+                Some(Meaning::Core(core, name)) => {
+                    all.push(Source { kind: Kind::Core(core), entries: vec![entry(name)] });
+                }
+                Some(Meaning::Other) => others.push(entry(variable)),
+                None => {}
             }
         }
+        all.push(strict(flags(command_line)));
+        all.push(strict(self.assignments("--set", &command_line.settings, Origin::CommandLine)));
+        all.push(Source { kind: Kind::ListenerVariables, entries: others });
+        all
+    }
+
+    fn file(&mut self, sources: &Sources<'_>) -> Vec<Source> {
+        let Some((path, bytes)) = sources.file else { return Vec::new() };
+        let file = match file::read(path, bytes) {
+            Ok(file) => file,
+            Err(problems) => {
+                self.problems.extend(problems);
+                return Vec::new();
+            }
+        };
+        if file.is_kafkas {
+            self.warn_of_folders(&file.entries, bytes);
+            self.problems.extend(Findings::wrong_file(&file.entries));
+            return vec![Source { kind: Kind::Kafkas(path.to_owned()), entries: file.entries }];
+        }
+        let cores = (0..).zip(file.cores).map(|(core, entries)| Source { kind: Kind::Core(core), entries });
+        std::iter::once(Source { kind: Kind::Strict, entries: file.entries }).chain(cores).collect()
     }
 
     /// Data could lie where nobody looks for them.
-    fn warn_of_folders(&mut self, entries: &[file::Entry], bytes: &[u8]) {
+    fn warn_of_folders(&mut self, entries: &[Entry], bytes: &[u8]) {
         let folders = ["log.dirs", "log.dir", "metadata.log.dir"];
         for entry in entries.iter().filter(|entry| folders.contains(&&*entry.name)) {
             if let Some(theirs) = file::misread_by_kafka(entry, bytes) {
@@ -96,55 +135,108 @@ impl Layers {
         }
     }
 
-    /// An unknown name is told where the name is, a bad value where the value is.
-    fn file_entry(
-        &mut self,
-        entry: file::Entry,
-        give: fn(&mut Values, &str, &str, Origin) -> Result<(), Wrong>,
-        core: Option<usize>,
-    ) {
-        let into = match core {
-            Some(core) => &mut self.cores[core],
-            None => &mut self.values,
+    /// `KEY=VALUE` arguments. Messages name one by its key, or by its position if it has none.
+    fn assignments(&mut self, flag: &str, arguments: &[String], at: fn(String) -> Origin) -> Vec<Entry> {
+        let mut entries = Vec::new();
+        for (position, argument) in (1..).zip(arguments) {
+            let by_position = || at(format!("{flag} number {position}"));
+            let Some((name, text)) = argument.split_once('=') else {
+                self.problems.push(Problem { origin: by_position(), message: "not KEY=VALUE".to_owned() });
+                continue;
+            };
+            let name = name.trim();
+            let origin = if secrets::is_name(name) { at(format!("{flag} {name}")) } else { by_position() };
+            entries.push(Entry::at(origin, name, text.to_owned()));
+        }
+        entries
+    }
+
+    fn apply(&mut self, Source { kind, mut entries }: Source) {
+        entries.retain(|entry| self.is_one_value(entry));
+        match kind {
+            Kind::Strict => entries.into_iter().for_each(|entry| self.give(entry)),
+            Kind::Kafkas(label) => {
+                let findings = Findings::of(label, entries, &mut self.values, &mut self.problems);
+                self.kafkas.push(findings);
+            }
+            Kind::Core(core) => {
+                self.cores.resize_with(self.cores.len().max(core + 1), Values::default);
+                for entry in entries {
+                    let given = self.cores[core].give_core(&entry.name, &entry.text, entry.value_at.clone());
+                    self.problems.extend(given.err().map(|wrong| problem(entry, wrong)));
+                }
+            }
+            Kind::ListenerVariables => {
+                let listeners = listeners::names(&self.values);
+                for entry in entries {
+                    match variables::listener_setting(&entry.name, &listeners) {
+                        Some(name) => self.give(Entry { name, ..entry }),
+                        None => self.unknown_variables.push(entry),
+                    }
+                }
+            }
+        }
+    }
+
+    fn give(&mut self, entry: Entry) {
+        let given = self.values.give(&entry.name, &entry.text, entry.value_at.clone());
+        self.problems.extend(given.err().map(|wrong| problem(entry, wrong)));
+    }
+
+    /// A value that has swallowed a secret setting would show it in errors and in DescribeConfigs.
+    fn is_one_value(&mut self, entry: &Entry) -> bool {
+        let is_shown = broker_settings::all().any(|row| entry.name.ends_with(row.setting.name))
+            || super::own_settings::find(&entry.name).is_some();
+        let swallowed = secrets::assigned_in(&entry.text);
+        let Some(secret) = swallowed.filter(|_| is_shown && !secrets::is_secret(&entry.name)) else {
+            return true;
         };
-        let given = give(into, &entry.name, &entry.text, entry.value_at.clone());
-        self.problems.extend(given.err().map(|wrong| match wrong {
-            Wrong::Name(message) | Wrong::NotYet(message) => Problem { origin: entry.name_at, message },
-            Wrong::Value(message) => Problem { origin: entry.value_at, message },
-        }));
+        let message = format!("the value runs on into `{secret}`: look for a stray backslash or quote");
+        self.problems.push(Problem { origin: entry.value_at.clone(), message });
+        false
     }
 
-    fn environment(&mut self, environment: &[(String, String)]) {
-        let ours = environment.iter().filter(|(variable, _)| variable.starts_with(VARIABLES));
-        for (variable, text) in ours.filter(|(variable, _)| !OTHER_VARIABLES.contains(&variable.as_str())) {
-            match values::setting_of_variable(variable) {
-                Some(name) => self.give(name, text, Origin::Environment(variable.clone())),
-                // Not an error: Kubernetes puts variables there that begin with a service's name.
-                None => self.warnings.push(format!("{variable} is not a setting's variable")),
-            }
+    fn listeners_from_advertised(&mut self) {
+        let origin = self.values.given("advertised.listeners").map(|given| given.origin.clone());
+        if let Some(origin @ Origin::KafkaVariable(_)) = origin
+            && self.values.given("listeners").is_none()
+        {
+            let advertised = self.values.list("advertised.listeners").unwrap_or_default();
+            self.give(Entry::at(origin, "listeners", kafka_variables::listeners_for(&advertised)));
         }
     }
 
-    fn command_line(&mut self, command_line: &CommandLine) {
-        let argument = |text: &str| Origin::CommandLine(text.to_owned());
-        if let Some(dir) = &command_line.data_dir {
-            self.give("log.dirs", &dir.to_string_lossy(), argument("--data-dir"));
+    fn check_restrictions(&mut self) {
+        // A listener that failed to parse would make all of its settings look misplaced.
+        let is_complete = self.problems.is_empty();
+        let restrictions = Restrictions::new(&self.values, &self.cores);
+        for findings in &self.kafkas {
+            self.problems.extend(findings.refusals(&self.values, &restrictions));
         }
-        if let Some(address) = &command_line.listen {
-            self.give("listeners", &listeners::from_address(address), argument("--listen"));
+        for Entry { name, text, name_at, .. } in &self.unknown_variables {
+            self.problems.extend(restrictions.misspelt(&variables::dotted(name), text, name_at));
+            // Not an error: Kubernetes puts variables there that begin with a service's name.
+            self.warnings.push(format!("{name} is not a setting's variable"));
         }
-        if let Some(address) = &command_line.http {
-            self.give("http_listen", address, argument("--http"));
+        if is_complete {
+            restrictions.check(&mut self.problems, &mut self.warnings);
         }
-        if let Some(shards) = command_line.shards {
-            self.give("cores", &shards.to_string(), argument("--shards"));
-        }
-        for setting in &command_line.settings {
-            let origin = argument(&format!("--set {}", values::without_secret(setting)));
-            match setting.split_once('=') {
-                Some((name, text)) => self.give(name.trim(), text, origin),
-                None => self.problems.push(Problem { origin, message: "not KEY=VALUE".to_owned() }),
-            }
+    }
+
+    /// The image's volume holds data, but a stronger layer names other directories.
+    fn warn_of_default_directory(&mut self, sources: &Sources<'_>) {
+        let defaults = sources.command_line.defaults.iter();
+        let Some(dir) = defaults.filter_map(|it| it.strip_prefix("log.dirs=")).next_back().map(Path::new)
+        else {
+            return;
+        };
+        let in_use = self.values.list("log.dirs").or_else(|| self.values.list("log.dir")).unwrap_or_default();
+        if !in_use.iter().any(|it| Path::new(it) == dir)
+            && (sources.read)(&dir.join(storage::format::META_PROPERTIES)).is_ok()
+        {
+            let (dir, in_use) = (dir.display(), in_use.join(","));
+            self.warnings
+                .push(format!("{dir} holds a broker's data, which is not used: `log.dirs` is {in_use}"));
         }
     }
 
@@ -184,3 +276,38 @@ impl Layers {
         }
     }
 }
+
+/// A broker to try things on.
+fn dev() -> Vec<Entry> {
+    [("log.dir", "millstream-data"), ("listeners", "PLAINTEXT://127.0.0.1:9092"), ("pinning", "off")]
+        .map(|(name, text)| Entry::at(Origin::Dev, name, text.to_owned()))
+        .into()
+}
+
+fn flags(command_line: &CommandLine) -> Vec<Entry> {
+    let flags = [
+        ("--data-dir", "log.dirs", command_line.data_dir.as_ref().map(|dir| dir.to_string_lossy().into())),
+        ("--listen", "listeners", command_line.listen.as_deref().map(listeners::from_address)),
+        ("--http", "http_listen", command_line.http.clone()),
+        ("--shards", "cores", command_line.shards.map(|shards| shards.to_string())),
+    ];
+    let entry = |(flag, name, text): (&str, &str, Option<String>)| {
+        Some(Entry::at(Origin::CommandLine(flag.to_owned()), name, text?))
+    };
+    flags.into_iter().filter_map(entry).collect()
+}
+
+/// An unknown name is told where the name is, a bad value where the value is.
+fn problem(entry: Entry, wrong: Wrong) -> Problem {
+    match wrong {
+        Wrong::Name(_) if !secrets::is_name(&entry.name) => {
+            let message = "unknown setting; its name is not shown, as it may be part of a secret".to_owned();
+            Problem { origin: entry.name_at, message }
+        }
+        Wrong::Name(message) | Wrong::NotYet(message) => Problem { origin: entry.name_at, message },
+        Wrong::Value(message) => Problem { origin: entry.value_at, message },
+    }
+}
+
+#[cfg(test)]
+mod tests;

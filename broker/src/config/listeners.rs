@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 
 use cluster::metadata::SecurityProtocol;
 
-use super::values::{Problem, Values};
+use super::values::{Problem, Values, distance};
 
 /// A listener: where to listen, and what clients are told.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +24,20 @@ pub(crate) struct Listener {
     /// The core whose own it is: it alone accepts there, and serves what comes.
     pub(crate) core: Option<usize>,
 }
+
+/// A listener as the configuration names it, whether or not it can be opened.
+#[derive(Clone, Debug)]
+pub(super) struct Declared {
+    pub(super) name: String,
+    pub(super) protocol: SecurityProtocol,
+    pub(super) is_controllers: bool,
+    /// Metrics and health.
+    pub(super) is_http: bool,
+}
+
+/// The listener whose `ssl.` settings hold for `http_listen`.
+pub(crate) const HTTP: &str = "HTTP";
+const CONTROLLERS: &str = "controller.listener.names";
 
 /// A core's setting of its own listener.
 const OF_A_CORE: &str = "listener";
@@ -46,11 +60,14 @@ pub(super) fn read(
     let map = protocols(values).map_err(|message| one(PROTOCOLS, message))?;
     let all = endpoints(values, "listeners").map_err(|message| one("listeners", message))?;
     check_ports(&all).map_err(|message| one("listeners", message))?;
-    let controllers = values.list("controller.listener.names").unwrap_or_default();
+    let controllers = controller_names(values);
     let is_controllers = |endpoint: &Endpoint| controllers.contains(&endpoint.name);
     let (for_controllers, mut for_clients): (Vec<_>, Vec<_>) = all.into_iter().partition(is_controllers);
     if for_clients.is_empty() {
         return Err(one("listeners", "no listener for clients".to_owned()));
+    }
+    if for_controllers.is_empty() {
+        check_controller_port(values, &for_clients, &map).map_err(|message| one("listeners", message))?;
     }
     let of_controllers = |it: &Endpoint| {
         let why = "it is for controllers, and the controller is part of this process";
@@ -84,6 +101,65 @@ pub(super) fn read(
         }
     }
     if problems.is_empty() { Ok((listeners, unopened)) } else { Err(problems) }
+}
+
+/// All listeners that the configuration names. What is malformed is left to [`read`].
+pub(super) fn declared(values: &Values, cores: &[Values]) -> Vec<Declared> {
+    let (map, controllers) = (protocols(values).unwrap_or_default(), controller_names(values));
+    let mut texts = values.list("listeners").unwrap_or_default();
+    texts.extend(cores.iter().filter_map(|core| Some(core.given(OF_A_CORE)?.text.clone())));
+    let names = texts.iter().map(|text| text.split(':').next().unwrap_or_default().to_uppercase());
+    let declare = |name: String| Declared {
+        protocol: map.get(&name).copied().unwrap_or(SecurityProtocol::Plaintext),
+        is_controllers: controllers.contains(&name),
+        is_http: false,
+        name,
+    };
+    let mut all: Vec<_> = names.chain(controllers.clone()).map(declare).collect();
+    if values.text("http_listen").is_some_and(|address| !address.is_empty()) {
+        let is_encrypted = values.boolean("http_tls");
+        let protocol = if is_encrypted { SecurityProtocol::Ssl } else { SecurityProtocol::Plaintext };
+        all.push(Declared { name: HTTP.to_owned(), protocol, is_controllers: false, is_http: true });
+    }
+    all
+}
+
+/// The names that a listener's settings may be given under, in lower case.
+pub(super) fn names(values: &Values) -> Vec<String> {
+    let mapped = protocols(values).unwrap_or_default().into_keys();
+    mapped.chain(controller_names(values)).chain([HTTP.to_owned()]).map(|it| it.to_lowercase()).collect()
+}
+
+/// In upper case, as all names of listeners.
+fn controller_names(values: &Values) -> Vec<String> {
+    values.list(CONTROLLERS).unwrap_or_default().iter().map(|name| name.to_uppercase()).collect()
+}
+
+/// With a slip in `controller.listener.names`, the controller's plaintext listener would serve clients beside
+/// listeners that authenticate them.
+fn check_controller_port(
+    values: &Values,
+    endpoints: &[Endpoint],
+    map: &BTreeMap<String, SecurityProtocol>,
+) -> Result<(), String> {
+    let is_plain = |it: &&Endpoint| map.get(&it.name) == Some(&SecurityProtocol::Plaintext);
+    let is_member = values.list("process.roles").is_some_and(|roles| roles == ["broker"]);
+    if is_member || endpoints.iter().all(|it| is_plain(&it)) {
+        return Ok(());
+    }
+    let quorum = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
+    let quorum: Vec<String> = quorum.iter().filter_map(|name| values.list(name)).flatten().collect();
+    let is_controllers = |it: &&Endpoint| {
+        quorum.iter().any(|address| address.ends_with(&format!(":{}", it.port)))
+            || controller_names(values).iter().any(|name| distance(name, &it.name) <= name.len() / 5)
+    };
+    match endpoints.iter().filter(is_plain).find(is_controllers) {
+        Some(Endpoint { name, .. }) => Err(format!(
+            "listener {name} looks like the controller's, but would serve clients without authentication: \
+             name it in `{CONTROLLERS}`"
+        )),
+        None => Ok(()),
+    }
 }
 
 const KEYLESS: &str = "it has no key: set `ssl.keystore.location`";

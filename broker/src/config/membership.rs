@@ -105,16 +105,27 @@ fn controller_listener(values: &Values) -> Result<(String, SecurityProtocol), Pr
 /// Kafka: by name, or the first one with the protocol that is said.
 fn inter_broker_listener(values: &Values, listeners: &[super::Listener]) -> Result<String, Problem> {
     const NAME: &str = "inter.broker.listener.name";
+    const PROTOCOL: &str = "security.inter.broker.protocol";
     let name = values.text(NAME).map(|name| name.to_uppercase());
     let found = match &name {
         Some(name) => listeners.iter().find(|listener| listener.name == *name),
-        None => listeners.iter().find(|listener| {
-            listener.name == values.text("security.inter.broker.protocol").unwrap_or_default().to_uppercase()
-        }),
+        None => listeners
+            .iter()
+            .find(|listener| listener.name == values.text(PROTOCOL).unwrap_or_default().to_uppercase()),
     };
     let missing = || {
         let name = name.clone().unwrap_or_else(|| "PLAINTEXT".to_owned());
         values.problem(NAME, format!("brokers reach each other by the listener {name}, which is not there"))
     };
-    found.map(|listener| listener.name.clone()).ok_or_else(missing)
+    let listener = found.ok_or_else(missing)?;
+    let wanted = values.text(PROTOCOL).and_then(|name| SecurityProtocol::from_name(&name));
+    let (has, wanted) = (listener.protocol, wanted.unwrap_or(SecurityProtocol::Plaintext));
+    if wanted.is_encrypted() && !has.is_encrypted() || wanted.wants_login() && !has.wants_login() {
+        let message = format!(
+            "`{PROTOCOL}` would not be enforced: brokers use listener {}, which has a weaker protocol",
+            listener.name
+        );
+        return Err(values.problem(PROTOCOL, message));
+    }
+    Ok(listener.name.clone())
 }

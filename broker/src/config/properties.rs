@@ -9,6 +9,8 @@ use super::values::{Origin, Problem};
 /// Java's, without the ends of lines.
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 
+pub(super) const BAD_ESCAPE: &str = "`\\u` must be followed by four hexadecimal digits";
+
 /// A character and its line and column.
 type Placed = (char, usize, usize);
 
@@ -40,6 +42,21 @@ pub(super) fn read(path: &str, text: &str) -> Result<Vec<Entry>, Vec<Problem>> {
     entries.retain(|entry: &Entry| seen.insert(entry.name.clone()));
     entries.reverse();
     Ok(entries)
+}
+
+/// Reads a value on its own, with escapes and continued lines. Other line breaks stay in it. None if it has
+/// a [`BAD_ESCAPE`].
+pub(super) fn value(text: &str) -> Option<String> {
+    let mut chars = Vec::new();
+    for line in text.lines() {
+        if goes_on(&chars) {
+            chars.pop();
+        } else if !chars.is_empty() {
+            chars.push(('\n', 0, 0));
+        }
+        chars.extend(content(0, line));
+    }
+    unescaped(&chars).ok()
 }
 
 /// Whether a text that is no TOML is of this kind: nothing in it is quoted, a list or a table.
@@ -82,10 +99,7 @@ fn entry(path: &str, chars: &[Placed]) -> Result<Entry, Problem> {
         Origin::File { path: path.to_owned(), line, column }
     };
     let read = |from: usize, chars: &[Placed]| {
-        unescaped(chars).map_err(|at| Problem {
-            origin: origin(from + at),
-            message: "`\\u` must be followed by four hexadecimal digits".to_owned(),
-        })
+        unescaped(chars).map_err(|at| Problem { origin: origin(from + at), message: BAD_ESCAPE.to_owned() })
     };
     Ok(Entry {
         name: read(0, &chars[..name_end])?,

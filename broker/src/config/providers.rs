@@ -1,14 +1,18 @@
 //! `config.providers`: values that stand elsewhere, so that secrets need not be in the file: `${file:/etc/secrets:password}` is
 //! `password` of a properties file, `${dir:/run/secrets:password}` all of a file, `${env:PASSWORD}` a variable.
 //!
-//! Only the broker's own file may ask for it, never a value that comes over the network.
+//! Any layer of the static configuration may refer to them, but never a value that comes over the network.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::client_properties;
+use cluster::access::JavaRegex;
+use cluster::setting::has_reference;
+
 use super::file::Entry;
-use super::values::Problem;
+use super::values::{Origin, Problem, Values};
+use super::variables::spelled;
+use super::{client_properties, secrets};
 
 /// Reads a file; why not, if it cannot.
 pub(crate) type ReadFile = fn(&Path) -> Result<Vec<u8>, String>;
@@ -24,6 +28,8 @@ struct Provider {
     kind: Kind,
     /// None: all.
     allowed_paths: Option<Vec<PathBuf>>,
+    /// None: all.
+    allowed_variables: Option<JavaRegex>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,82 +48,134 @@ const CLASSES: &[(&str, Kind)] = &[
     ("DirectoryConfigProvider", Kind::Directory),
 ];
 
-/// Puts values in the place of what refers to them. What configures providers is taken out.
-pub(super) fn fill_in(entries: &mut Vec<Entry>, elsewhere: &Elsewhere<'_>) -> Vec<Problem> {
-    let Some(named) = entries.iter().find(|entry| entry.name == PROVIDERS) else { return Vec::new() };
-    let names: Vec<String> = named.text.split(',').map(|name| name.trim().to_owned()).collect();
-    let (own, others): (Vec<_>, Vec<_>) =
-        std::mem::take(entries).into_iter().partition(|entry| entry.name.starts_with("config.providers."));
-    *entries = others;
-    let mut problems = Vec::new();
-    let mut providers = BTreeMap::new();
-    for name in names.iter().filter(|name| !name.is_empty()) {
-        match provider(name, &own) {
-            Ok(provider) => _ = providers.insert(name.as_str(), provider),
-            Err(Some(problem)) => problems.push(problem),
-            Err(None) => {
-                let at = entries.iter().find(|entry| entry.name == PROVIDERS).expect("found above");
-                let message = format!("`{PROVIDERS}.{name}.class` is missing");
-                problems.push(Problem { origin: at.value_at.clone(), message });
-            }
-        }
-    }
-    for entry in entries.iter_mut().filter(|entry| entry.name != PROVIDERS) {
-        match filled_in(&entry.text, &providers, elsewhere) {
-            Ok(text) => entry.text = text,
-            Err(message) => problems.push(Problem { origin: entry.value_at.clone(), message }),
-        }
-    }
-    problems
+/// The providers that the configuration declares, and where it used them.
+#[derive(Default)]
+pub(super) struct Providers {
+    by_name: BTreeMap<String, Provider>,
+    /// Values with something from a provider in them, which may be a secret.
+    provided: Vec<Origin>,
+    /// Values with a `${...}` that no provider resolves.
+    unresolved: Vec<Origin>,
 }
 
-/// The error is None if nobody says what it is.
-fn provider(name: &str, said: &[Entry]) -> Result<Provider, Option<Problem>> {
-    let find = |what: &str| said.iter().find(|entry| entry.name == format!("{PROVIDERS}.{name}.{what}"));
-    let class = find("class").ok_or(None)?;
-    let problem = |entry: &Entry, message: String| Some(Problem { origin: entry.value_at.clone(), message });
+impl Providers {
+    /// Takes what configures providers out of the sources, of which later ones win.
+    pub(super) fn take(
+        sources: &mut [&mut Vec<Entry>],
+        problems: &mut Vec<Problem>,
+        warnings: &mut Vec<String>,
+    ) -> Self {
+        let mut own = Vec::new();
+        for entries in sources.iter_mut() {
+            own.extend(entries.extract_if(.., |entry| entry.name.starts_with("config.providers.")));
+        }
+        let mut providers = Self::default();
+        let named = sources.iter().flat_map(|entries| entries.iter()).rfind(|entry| entry.name == PROVIDERS);
+        if let Some(named) = named {
+            for name in named.text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+                match provider(name, &named.value_at, &mut own) {
+                    Ok(provider) => _ = providers.by_name.insert(name.to_owned(), provider),
+                    Err(problem) => problems.push(problem),
+                }
+            }
+        }
+        let unused =
+            |entry: &Entry| format!("{}: ignored, no provider in `{PROVIDERS}` has it", entry.name_at);
+        warnings.extend(own.iter().map(unused));
+        providers
+    }
+
+    /// Replaces the references in a value. What they stand for is not searched for more.
+    pub(super) fn fill_in(&mut self, entry: &mut Entry, elsewhere: &Elsewhere<'_>) -> Result<(), Problem> {
+        let (mut filled, mut literal) = (String::new(), String::new());
+        let mut rest = entry.text.as_str();
+        while let Some((before, reference)) = rest.split_once("${") {
+            let Some((inner, behind)) = reference.split_once('}') else { break };
+            match inner.split_once(':').and_then(|(name, what)| Some((self.by_name.get(name)?, what))) {
+                Some((provider, what)) => {
+                    let value = provider.value(what, elsewhere).map_err(|why| Problem {
+                        origin: entry.value_at.clone(),
+                        message: format!("${{{inner}}}: {why}"),
+                    })?;
+                    filled.extend([before, &value]);
+                    self.provided.push(entry.value_at.clone());
+                }
+                // Kafka: what nobody provides stays as it is.
+                None => {
+                    filled.extend([before, "${", inner, "}"]);
+                    literal.extend(["${", inner, "}"]);
+                }
+            }
+            rest = behind;
+        }
+        if has_reference(&literal) || has_reference(rest) {
+            self.unresolved.push(entry.value_at.clone());
+        }
+        entry.text = filled + rest;
+        Ok(())
+    }
+
+    /// Secrets whose value would be the text of a reference, which anybody can guess.
+    pub(super) fn unresolved_secrets(&self, values: &Values) -> Vec<Problem> {
+        let all = values.iter().chain(values.scoped().into_iter().map(|it| (it.name, it.given)));
+        all.filter(|(name, given)| {
+            secrets::is_secret(name) && self.unresolved.contains(&given.origin) && has_reference(&given.text)
+        })
+        .map(|(name, given)| Problem {
+            origin: given.origin.clone(),
+            message: format!(
+                "`{name}` has a `${{...}}` that no provider resolves: declare the provider in `{PROVIDERS}`; \
+                 a secret that really contains this text has to come from a provider too"
+            ),
+        })
+        .collect()
+    }
+
+    /// Takes a value that a provider returned out of the message that rejects it.
+    pub(super) fn hide_value(&self, problem: &mut Problem) {
+        if self.provided.contains(&problem.origin)
+            && let Some((_, rest)) = problem.message.rsplit_once(" for configuration ")
+        {
+            problem.message = format!("Invalid value from a provider for configuration {rest}");
+        }
+    }
+}
+
+/// Takes its settings out of `said`. `named_at`: where it is declared.
+fn provider(name: &str, named_at: &Origin, said: &mut Vec<Entry>) -> Result<Provider, Problem> {
+    // Variables know neither letter case nor dashes.
+    let mut take = |what: &str| {
+        let wanted = spelled(&format!("{PROVIDERS}.{name}.{what}"));
+        said.extract_if(.., |entry| spelled(&entry.name) == wanted).last()
+    };
+    let problem = |origin: &Origin, message: String| Problem { origin: origin.clone(), message };
+    let missing = || problem(named_at, format!("`{PROVIDERS}.{name}.class` is missing"));
+    let class = take("class").ok_or_else(missing)?;
     let simple = class.text.rsplit('.').next().unwrap_or_default().trim();
     let Some((_, kind)) = CLASSES.iter().find(|(known, _)| *known == simple) else {
         let known: Vec<_> = CLASSES.iter().map(|(class, _)| *class).collect();
         let message = format!("plug-ins are not supported; there are {}", known.join(", "));
-        return Err(problem(class, message));
+        return Err(problem(&class.value_at, message));
     };
-    if let Some(pattern) = find("param.allowlist.pattern") {
-        return Err(problem(pattern, "patterns of variables are not supported".to_owned()));
+    if *kind == Kind::Environment {
+        let parse = |it: Entry| JavaRegex::parse(&it.text).map_err(|why| problem(&it.value_at, why));
+        let allowed_variables = take("param.allowlist.pattern").map(parse).transpose()?;
+        return Ok(Provider { kind: *kind, allowed_paths: None, allowed_variables });
     }
-    let allowed = find("param.allowed.paths");
-    let paths = allowed.map(|entry| entry.text.split(',').map(|path| PathBuf::from(path.trim())).collect());
-    Ok(Provider { kind: *kind, allowed_paths: paths })
-}
-
-fn filled_in(
-    text: &str,
-    providers: &BTreeMap<&str, Provider>,
-    elsewhere: &Elsewhere<'_>,
-) -> Result<String, String> {
-    let mut filled = String::new();
-    let mut rest = text;
-    while let Some((before, reference)) = rest.split_once("${") {
-        let Some((inner, behind)) = reference.split_once('}') else { break };
-        let provider = inner.split_once(':').and_then(|(name, what)| Some((providers.get(name)?, what)));
-        filled.push_str(before);
-        match provider {
-            Some((provider, what)) => {
-                let value = provider.value(what, elsewhere).map_err(|why| format!("${{{inner}}}: {why}"))?;
-                filled.push_str(&value);
-            }
-            // Kafka: what nobody provides stays as it is.
-            None => filled.extend(["${", inner, "}"]),
-        }
-        rest = behind;
-    }
-    filled.push_str(rest);
-    Ok(filled)
+    // Kafka: an empty list allows all. An empty element must not, though every path begins with it.
+    let allowed = take("param.allowed.paths").filter(|entry| !entry.text.trim().is_empty());
+    let paths = allowed.map(|entry| {
+        entry.text.split(',').map(str::trim).filter(|path| !path.is_empty()).map(PathBuf::from).collect()
+    });
+    Ok(Provider { kind: *kind, allowed_paths: paths, allowed_variables: None })
 }
 
 impl Provider {
     fn value(&self, what: &str, elsewhere: &Elsewhere<'_>) -> Result<String, String> {
         if self.kind == Kind::Environment {
+            if self.allowed_variables.as_ref().is_some_and(|it| !it.matches(what).unwrap_or(false)) {
+                return Err("the variable does not match `allowlist.pattern`".to_owned());
+            }
             let found = elsewhere.environment.iter().find(|(name, _)| name == what);
             return found
                 .map(|(_, value)| value.clone())
@@ -192,6 +250,20 @@ mod tests {
             [PathBuf::from("${env:DIR}")],
             "nobody provides"
         );
+    }
+
+    #[test]
+    fn only_variables_that_match_the_allowlist_are_provided() {
+        let with = |pattern: &str| {
+            load(&format!(
+                "{HEAD}config.providers.env.param.allowlist.pattern={pattern}\nlog.dirs=${{env:DIR}}"
+            ))
+        };
+        for pattern in [".*", r"D\\w+"] {
+            assert_eq!(with(pattern).unwrap().log_dirs, [PathBuf::from("/env")]);
+        }
+        assert!(with("DI").unwrap_err().ends_with("does not match `allowlist.pattern`"));
+        assert!(with("(").unwrap_err().starts_with("server.properties:6:"));
     }
 
     #[test]

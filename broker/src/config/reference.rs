@@ -10,7 +10,7 @@ use cluster::topic_settings::TOPIC_SETTINGS;
 use super::broker_settings::{self, AREAS, BrokerSetting, SINGLE_NODE};
 use super::own_settings::{OWN_SETTINGS, OwnSetting};
 use super::units::Unit;
-use super::values::variable;
+use super::variables::spelled;
 
 const INTRODUCTION: &str = r#"# Configuration
 
@@ -40,19 +40,29 @@ tail_cache_bytes = "512 MiB"
 
 The configuration of an Apache Kafka, `server.properties`, is taken as it is: see [below](#from-apache-kafka).
 
-- **Layers.** Defaults, then the file, then the environment, then the command line (`--set name=value`); the later one wins.
-- **Environment.** The variable of a setting is its name in capitals, with underscores for dots, after `MILLSTREAM_`:
-  `MILLSTREAM_LOG_SEGMENT_BYTES` is `log.segment.bytes`.
+- **Layers.** Defaults (and `--default name=value`), then the file, then the environment, then the command line
+  (`--set name=value`); the later one wins.
+- **Environment.** The variable of a setting is its name in capitals, with underscores for dots and dashes, after `MILLSTREAM_`:
+  `MILLSTREAM_LOG_SEGMENT_BYTES` is `log.segment.bytes`, and `MILLSTREAM_LISTENER_NAME_SASL_SSL_SCRAM_SHA_512_SASL_JAAS_CONFIG` is
+  `listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config`. `MILLSTREAM_CORE_2_CPU` is `cpu` in the third `[[core]]` table.
+  `KAFKA_` variables are read in [the container image](../deploy/README.md#container) only; elsewhere a warning names them.
 - **Units.** A size or a time may be given with its unit, as text: `"64 MiB"`, `"1 GB"`, `"500 ms"`, `"30 s"`, `"15 min"`, `"12 h"`,
   `"7d"`. Without one it is in the unit that the setting's name says.
 - **Lists** are written as in Kafka (`"a,b"`) or as a TOML list.
 - **Tables.** `[kafka]` and `[node]` may be used to group settings; they change nothing. In TOML a name cannot be both a value and
   the beginning of another name, so some names need quotation marks where both are given: {quoted}.
 - **Mistakes.** A name that is not known, a value of the wrong type and one out of its range are errors, told with line and column.
+- **Restrictions.** A setting that keeps somebody out refuses the start where it would not be enforced and a listener would stay
+  open: under a misspelt name, for a listener that does not exist, or `listener.name.NAME.ssl.client.auth=required` on a listener
+  without TLS. Other security settings that no listener can apply earn a warning.
+- **Secrets** may come from [providers](security.md#secrets-in-files), in any layer. A secret with a `${...}` that no provider
+  resolves refuses the start.
 - **Topics** inherit their settings from the broker's; they can also set them for themselves, as can groups (last sections).
 - **While running.** The settings of topics and groups change at once, by `millstream config set` or any Kafka client, and so do
   those of the broker that are marked *while running*, for one broker or for all. What is set that way wins over the file. Other
-  settings of the broker are read at its start.
+  settings of the broker are read at its start. A listener's key store, trust store and connection limits change too, under
+  `listener.name.NAME.`; a store that cannot be loaded is refused. A setting that Kafka changes while it runs, that restricts
+  nothing and has no effect here (`num.io.threads`) is validated, stored and described, and the log says that it has no effect.
 
 What a setting does here:
 
@@ -67,14 +77,15 @@ What a setting does here:
 beforehand what would come of it. A file is taken for one of Kafka's if its name ends with `.properties`, or if it is no TOML
 and nothing in it is quoted. This broker's own settings may stand there, too.
 
-- What has no meaning here, is not supported yet, or is no setting of a broker, is passed over and told at the start.
-- What protects something is not: with a plug-in as authorizer, a policy or tiered storage the broker does not start until that is
+- What has no meaning here, is not supported yet, or is no setting of a broker, is passed over and told at the start. A line
+  that does not look like a setting is named by its number, as it may be part of a secret.
+- What protects something is not: with a plug-in as authorizer, a policy, a quota plug-in or tiered storage the broker does not start until that is
   taken back on the command line. Kafka's own authorizer is built in.
 - Listeners with TLS or SASL keep their settings: see [security.md](security.md). One that cannot be served (no key, a JKS store, a
   plug-in that checks passwords) stays closed, or refuses the start if it has no other beside it. A plug-in that names principals,
   checks tokens or makes TLS engines refuses the start.
 - A node that is one of several, or whose metadata is in ZooKeeper, cannot be taken over. Migrate to KRaft first.
-- Every topic gets one replica, whatever the file's replication factors say: this node is alone.
+- On a single node every topic gets one replica, whatever the file's replication factors say.
 "#;
 
 /// The whole document.
@@ -127,7 +138,7 @@ fn table<'a>(out: &mut String, rows: impl Iterator<Item = (&'a Setting, String)>
     }
 }
 
-/// Kafka changes more while it runs; here what acts at once.
+/// Kafka changes more while it runs.
 fn scope(row: &BrokerSetting) -> &'static str {
     if live_settings::find(row.setting.name).is_some() { "while running" } else { "at start" }
 }
@@ -242,5 +253,5 @@ fn configuration_reference_is_what_the_tables_say() {
     let found = std::fs::read_to_string(&path).unwrap_or_default();
     let first = found.lines().zip(expected.lines()).find(|(found, expected)| found != expected);
     assert!(found == expected, "docs/configuration.md is not current (UPDATE_DOCS=1 writes it): {first:?}");
-    assert_eq!(variable("log.segment.bytes"), "MILLSTREAM_LOG_SEGMENT_BYTES", "as the introduction says");
+    assert_eq!(spelled("log.segment.bytes"), "LOG_SEGMENT_BYTES", "as the introduction says");
 }

@@ -223,9 +223,9 @@ fn mistakes_are_all_told_with_their_places() {
     assert_eq!(
         error.lines().collect::<Vec<_>>(),
         [
+            "--set number 2: not KEY=VALUE",
             "MILLSTREAM_NUM_PARTITIONS: Invalid value x for configuration num.partitions: Not a number of type INT",
-            "--set a=1: unknown setting `a`",
-            "--set b: not KEY=VALUE",
+            "--set a: unknown setting `a`",
         ]
     );
 }
@@ -312,11 +312,11 @@ fn table_says_what_kafka_says() {
 
 #[test]
 fn tables_are_consistent() {
-    let mut variables = BTreeSet::new();
+    let mut spellings = BTreeSet::new();
     let own = OWN_SETTINGS.iter().map(|own| &own.setting);
     for setting in broker_settings::all().map(|row| &row.setting).chain(own) {
         let Setting { name, doc, .. } = setting;
-        assert!(variables.insert(values::variable(name)), "{name} has the variable of another");
+        assert!(spellings.insert(variables::spelled(name)), "{name} has the variable of another");
         assert!(
             doc.ends_with('.') && doc.starts_with(|c: char| c.is_uppercase() || c.is_lowercase()),
             "{name}"
@@ -340,14 +340,39 @@ fn tables_are_consistent() {
 }
 
 #[test]
-fn what_changes_while_running_is_what_kafka_changes_for_all_brokers() {
-    let changeable = |row: &&BrokerSetting| live_settings::find(row.setting.name).is_some();
-    let rows: Vec<_> = broker_settings::all().filter(changeable).collect();
-    assert!(rows.len() > 10, "{}", rows.len());
-    for row in rows {
-        assert_eq!(row.update, Update::ClusterWide, "{}", row.setting.name);
-        assert_eq!(row.setting.standing, Standing::Honoured, "{}", row.setting.name);
+fn what_kafka_changes_while_running_changes_here_unless_it_restricts() {
+    let mut refused = Vec::new();
+    for BrokerSetting { setting: row, update, .. } in broker_settings::all() {
+        let name = row.name;
+        let Some(live) = live_settings::find(name) else {
+            if *update != Update::ReadOnly
+                && live_settings::find(&format!("listener.name.a.{name}")).is_none()
+            {
+                refused.push(name);
+            }
+            continue;
+        };
+        let expected =
+            live_settings::per_broker_only(name).map_or(Update::ClusterWide, |_| Update::PerBroker);
+        assert_eq!((*update, row.kind), (expected, live.kind), "{name}");
+        assert_eq!(
+            live_settings::without_effect(name).is_none(),
+            row.standing == Standing::Honoured,
+            "{name}"
+        );
+        if broker_settings::find(name).unwrap().topic_setting().is_none() {
+            assert_eq!((live.default, live.valid), (row.default, row.valid), "{name}");
+        }
     }
+    refused.sort_unstable();
+    assert_eq!(
+        refused.join(" "),
+        "config.providers cordoned.log.dirs listener.security.protocol.map listeners principal.builder.class \
+         sasl.enabled.mechanisms sasl.jaas.config sasl.kerberos.principal.to.local.rules \
+         sasl.kerberos.service.name sasl.mechanism.inter.broker.protocol ssl.cipher.suites ssl.client.auth \
+         ssl.enabled.protocols ssl.endpoint.identification.algorithm ssl.engine.factory.class \
+         ssl.trustmanager.algorithm"
+    );
 }
 
 #[test]
@@ -509,7 +534,7 @@ fn honoured_settings_change_what_the_broker_starts_with() {
                 continue;
             }
             // See the tests of their own.
-            ("config.providers", _) => continue,
+            ("config.providers" | "default.replication.factor", _) => continue,
             (name, _) if name.starts_with("sasl.") || name.starts_with("delegation.token.") => continue,
             (_, kind) => another(name, kind),
         };

@@ -17,6 +17,8 @@ use super::units::Unit;
 pub(crate) enum Origin {
     /// What one node alone needs.
     SingleNode,
+    /// `--default`, by which the container image gives its own.
+    Default(String),
     /// `--dev`.
     Dev,
     File {
@@ -24,6 +26,7 @@ pub(crate) enum Origin {
         line: usize,
         column: usize,
     },
+    KafkaVariable(String),
     Environment(String),
     /// The argument.
     CommandLine(String),
@@ -32,14 +35,15 @@ pub(crate) enum Origin {
 }
 
 impl Origin {
-    fn layer(&self) -> u8 {
+    pub(super) fn layer(&self) -> u8 {
         match self {
-            Self::SingleNode => 0,
+            Self::SingleNode | Self::Default(_) => 0,
             Self::Dev => 1,
             Self::File { .. } => 2,
-            Self::Environment(_) => 3,
-            Self::CommandLine(_) => 4,
-            Self::Running => 5,
+            Self::KafkaVariable(_) => 3,
+            Self::Environment(_) => 4,
+            Self::CommandLine(_) => 5,
+            Self::Running => 6,
         }
     }
 }
@@ -67,14 +71,6 @@ pub(super) enum Wrong {
     Value(String),
 }
 
-impl Wrong {
-    pub(super) fn message(self) -> String {
-        match self {
-            Self::Name(message) | Self::NotYet(message) | Self::Value(message) => message,
-        }
-    }
-}
-
 /// A value that was given.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Given {
@@ -82,6 +78,15 @@ pub(crate) struct Given {
     pub(crate) text: String,
     pub(crate) value: Value,
     pub(crate) origin: Origin,
+}
+
+/// A value that was given for one listener, or for one of its SASL mechanisms. Names are in lower case.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Scoped<'a> {
+    pub(super) listener: &'a str,
+    pub(super) mechanism: Option<&'a str>,
+    pub(super) name: &'static str,
+    pub(super) given: &'a Given,
 }
 
 /// Everything that was given, by name.
@@ -93,7 +98,7 @@ pub(crate) struct Values {
 }
 
 /// As the names of settings have them.
-const MECHANISMS: &[&str] = &["gssapi", "plain", "scram-sha-256", "scram-sha-512", "oauthbearer"];
+pub(super) const MECHANISMS: &[&str] = &["gssapi", "plain", "scram-sha-256", "scram-sha-512", "oauthbearer"];
 
 /// What else than `ssl.` and `sasl.` a listener may have for itself.
 const OF_LISTENERS: &[&str] = &[
@@ -114,6 +119,24 @@ impl Values {
         self.given.iter().map(|(name, given)| (*name, given))
     }
 
+    /// All that was given for single listeners.
+    pub(super) fn scoped(&self) -> Vec<Scoped<'_>> {
+        let mut all = Vec::new();
+        for (listener, own) in &self.narrower {
+            let mechanisms = own.narrower.iter().map(|(mechanism, own)| (Some(mechanism.as_str()), own));
+            for (mechanism, own) in std::iter::once((None, own)).chain(mechanisms) {
+                all.extend(own.iter().map(|(name, given)| Scoped { listener, mechanism, name, given }));
+            }
+        }
+        all
+    }
+
+    /// As [`Self::given`], of a name that may have a listener's prefix.
+    pub(super) fn given_as(&self, name: &str) -> Option<&Given> {
+        let is_it = |scoped: &Scoped<'_>| scoped.to_string().eq_ignore_ascii_case(name);
+        self.given(name).or_else(|| self.scoped().into_iter().find(is_it).map(|scoped| scoped.given))
+    }
+
     /// What was given for Kafka's settings, as the static layer that topics inherit from.
     pub(crate) fn statics(&self) -> Overrides {
         let kafkas = self.iter().filter(|(name, _)| broker_settings::find(name).is_some());
@@ -126,6 +149,9 @@ impl Values {
             return self.give_listener(own, text, origin);
         }
         let (name, given) = read(setting(name).map_err(Wrong::Name)?, text, origin)?;
+        if self.given(name).is_some_and(|other| other.origin.layer() > given.origin.layer()) {
+            return Ok(());
+        }
         let group = SYNONYMS.iter().find(|group| group.contains(&name)).copied().unwrap_or_default();
         for stronger in group.iter().take_while(|other| **other != name) {
             if self.given(stronger).is_some_and(|earlier| earlier.origin.layer() < given.origin.layer()) {
@@ -146,8 +172,7 @@ impl Values {
             }
             _ => (values, setting),
         };
-        let is_a_listeners = ["ssl.", "sasl."].iter().any(|prefix| setting.starts_with(prefix));
-        if !is_a_listeners && !OF_LISTENERS.contains(&setting) {
+        if !is_of_listeners(setting) {
             return Err(Wrong::Name(format!("`{setting}` is no setting of a single listener")));
         }
         values.give(setting, text, origin)
@@ -261,23 +286,9 @@ impl Values {
     }
 }
 
-/// `NAME=VALUE` as a message may have it. It goes by words, since what is wrong may be the name.
-pub(super) fn without_secret(setting: &str) -> &str {
-    let name = setting.split(['=', ':', ' ']).find(|part| !part.is_empty()).unwrap_or_default();
-    let may_be_secret = ["ssl", "sasl", "jaas", "pass", "secret", "token"]
-        .iter()
-        .any(|word| name.to_lowercase().contains(word));
-    if may_be_secret { name } else { setting }
-}
-
-/// The name of a setting as an environment variable.
-pub(crate) fn variable(name: &str) -> String {
-    format!("MILLSTREAM_{}", name.replace('.', "_").to_uppercase())
-}
-
-/// The setting that an environment variable stands for.
-pub(super) fn setting_of_variable(variable_name: &str) -> Option<&'static str> {
-    names().find(|name| variable(name) == variable_name)
+/// Whether a listener may have its own value for a setting.
+pub(super) fn is_of_listeners(name: &str) -> bool {
+    name.starts_with("ssl.") || name.starts_with("sasl.") || OF_LISTENERS.contains(&name)
 }
 
 /// All names that stand above the cores' tables.
@@ -288,7 +299,7 @@ pub(super) fn names() -> impl Iterator<Item = &'static str> {
 
 fn setting(name: &str) -> Result<&'static Setting, String> {
     let plain = name.strip_prefix("kafka.").unwrap_or(name);
-    if let Some(row) = broker_settings::find(plain) {
+    if let Some(row) = broker_settings::find(name).or_else(|| broker_settings::find(plain)) {
         return Ok(&row.setting);
     }
     let plain = plain.strip_prefix("node.").unwrap_or(plain);
@@ -326,7 +337,7 @@ fn did_you_mean(wrong: &str, names: impl Iterator<Item = &'static str>) -> Strin
 }
 
 /// How many characters have to be put in, taken out or replaced.
-fn distance(a: &str, b: &str) -> usize {
+pub(super) fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, from) in a.chars().enumerate() {
@@ -373,10 +384,17 @@ impl fmt::Display for Origin {
             Self::SingleNode => f.write_str("defaults of a single node"),
             Self::Dev => f.write_str("--dev"),
             Self::File { path, line, column } => write!(f, "{path}:{line}:{column}"),
-            Self::Environment(variable) => f.write_str(variable),
-            Self::CommandLine(argument) => f.write_str(argument),
+            Self::KafkaVariable(variable) | Self::Environment(variable) => f.write_str(variable),
+            Self::Default(argument) | Self::CommandLine(argument) => f.write_str(argument),
             Self::Running => f.write_str("set while running"),
         }
+    }
+}
+
+impl fmt::Display for Scoped<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mechanism = self.mechanism.map(|it| format!("{it}.")).unwrap_or_default();
+        write!(f, "{LISTENER_PREFIX}{}.{mechanism}{}", self.listener, self.name)
     }
 }
 

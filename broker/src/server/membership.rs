@@ -70,7 +70,7 @@ pub(super) async fn join(shard: &Rc<Shard>, start: &Start) -> Result<Vec<Listeni
             Box::pin(ready(()))
         })
         .await;
-    shard.prepare_keys().await;
+    shard.prepare_keys().await.map_err(|(listener, source)| ServerError::Keys { listener, source })?;
     // Order: who asks to be unfenced is given leaderships at once.
     member.serve().await;
     let open = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {

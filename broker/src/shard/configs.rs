@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use cluster::access::Operation;
-use cluster::controller::{AlterConfigs, Command, Outcomes, Reply};
+use cluster::controller::{AlterConfigs, Command, Outcomes, Refused, Reply};
 use cluster::metadata::{MetadataRecord, ResourceKind};
 use protocol::error_code::ErrorCode;
 use storage::disk::LocalFuture;
@@ -13,6 +13,8 @@ use super::access::{Rights, refusal};
 use super::connections::Caller;
 use super::{PartitionId, Shard};
 use crate::loggers;
+
+mod broker_changes;
 
 /// What became of one resource.
 pub(crate) struct Altered {
@@ -28,6 +30,8 @@ pub(super) struct Changed {
     topics: BTreeSet<String>,
     /// A broker's, which are defaults of every topic's, too.
     brokers: bool,
+    /// Of those, the ones that were set: the resource's name and the setting's.
+    set_for_brokers: BTreeSet<(String, String)>,
     client_metrics: bool,
     quotas: bool,
 }
@@ -38,7 +42,10 @@ impl Changed {
         let MetadataRecord::Config(record) = record else { return };
         match ResourceKind::from_code(record.resource_type) {
             Some(ResourceKind::Topic) => _ = self.topics.insert(record.resource_name.clone()),
-            Some(ResourceKind::Broker) => self.brokers = true,
+            Some(ResourceKind::Broker) => {
+                self.brokers = true;
+                self.set_for_brokers.insert((record.resource_name.clone(), record.name.clone()));
+            }
             Some(ResourceKind::ClientMetrics) => self.client_metrics = true,
             _ => {}
         }
@@ -54,7 +61,24 @@ impl Shard {
         mut command: AlterConfigs,
     ) -> LocalFuture<'static, Vec<Altered>> {
         let denied = forbidden(rights, &mut command);
-        let altering = self.alter_allowed_configs(caller, command);
+        let checks = broker_changes::checks(&self.config, &self.image.borrow(), &command);
+        let altering: LocalFuture<'static, Vec<Altered>> = if checks.is_empty() {
+            self.alter_allowed_configs(caller, command)
+        } else {
+            let (shard, caller) = (self.clone(), caller.clone());
+            Box::pin(async move {
+                let mut refused = Vec::new();
+                for (at, check) in checks.into_iter().rev() {
+                    if let Err(Refused { code, message }) = check.run(shard.config.clone()).await {
+                        let resource = command.resources.remove(at);
+                        refused.push(Altered::of((resource.kind, resource.name), code, message));
+                    }
+                }
+                let mut altered = shard.alter_allowed_configs(&caller, command).await;
+                altered.extend(refused);
+                altered
+            })
+        };
         Box::pin(async move {
             let mut altered = altering.await;
             altered.extend(denied);
@@ -111,6 +135,9 @@ impl Shard {
         mut command: AlterConfigs,
     ) -> LocalFuture<'static, Outcomes> {
         let mut outcomes = command.screen(&self.image.borrow(), self.config.node_id, &self.config.statics);
+        for (outcome, resource) in outcomes.iter_mut().zip(&command.resources).filter(|(it, _)| it.is_ok()) {
+            *outcome = broker_changes::refuse_static(resource);
+        }
         let resources = std::mem::take(&mut command.resources).into_iter().enumerate();
         let (places, resources): (Vec<usize>, _) = resources
             .filter(|(at, it)| outcomes[*at].is_ok() && it.kind != ResourceKind::BrokerLogger.code())
@@ -134,6 +161,9 @@ impl Shard {
             self.follow_subscriptions(&image);
         }
         if changed.brokers {
+            if self.core == 0 {
+                broker_changes::log_ignored(&image, self.config.node_id, &changed.set_for_brokers);
+            }
             self.live.set(self.config.live_now(&image));
             *self.connection_limits.borrow_mut() = self.config.connection_limits_now(&image);
             self.follow_live();

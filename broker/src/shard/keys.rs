@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use super::Shard;
 use crate::config::Listener;
-use crate::config::values::Values;
+use crate::config::values::{Origin, Values};
 use crate::promise::aside;
 use crate::transport::key::Key;
 use crate::transport::settings::{ClientAuth, SslSettings};
@@ -15,12 +15,22 @@ use crate::transport::stores::StoreError;
 /// Those of every listener that has some, by its index.
 pub(crate) type Keys = BTreeMap<usize, Key>;
 
+/// The settings that say whom a listener trusts.
+pub(super) const TRUST_STORES: &[&str] = &["ssl.truststore.location", "ssl.truststore.certificates"];
+
 impl Shard {
     /// Core 0, before the first client: what was set while the broker last ran holds, and tokens can be judged. Clients do not try
     /// again after a login that was refused.
-    pub(crate) async fn prepare_keys(self: &Rc<Self>) {
+    pub(crate) async fn prepare_keys(self: &Rc<Self>) -> Result<(), (String, StoreError)> {
+        let values = self.config.values_now(&self.image.borrow());
+        let encrypted = self.config.listeners.iter().filter(|it| it.protocol.is_encrypted());
+        for listener in encrypted {
+            let loaded = load_dynamic_trust(&values, listener).await;
+            loaded.map_err(|error| (listener.name.clone(), error))?;
+        }
         self.renew_keys().await;
         self.renew_jwks().await;
+        Ok(())
     }
 
     /// Core 0: has every core use new keys, where a listener's files are others than they were. What cannot be read changes
@@ -69,6 +79,21 @@ impl Shard {
         })
         .await;
     }
+}
+
+/// A trust store that was set dynamically must load: the static one would admit those whom it shut out.
+async fn load_dynamic_trust(values: &Values, listener: &Listener) -> Result<(), StoreError> {
+    let own = values.narrowed_to(&listener.name);
+    let is_dynamic = |name: &&str| own.given(name).is_some_and(|given| given.origin == Origin::Running);
+    let Some(name) = TRUST_STORES.iter().copied().find(is_dynamic) else { return Ok(()) };
+    let settings = settings_towards_clients(values, listener)?;
+    if settings.client_auth == ClientAuth::None {
+        return Ok(());
+    }
+    aside(move || Key::of_server(settings).map(drop)).await.map_err(|error| {
+        let remedy = "restore the file, or start without this listener and unset the setting";
+        StoreError::Setting(name, format!("the dynamic value cannot be put in force ({error}); {remedy}"))
+    })
 }
 
 /// Kafka: who logs in is asked for a certificate, too, only where the listener itself says so (KIP-684).

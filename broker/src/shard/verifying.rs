@@ -186,7 +186,7 @@ impl Shard {
             }
         }
         let is_added = produced.version >= ADDS_FROM;
-        if places.is_empty() || !(is_added || self.config.verifies_transactions) {
+        if places.is_empty() || !(is_added || self.live.get().verifies_transactions) {
             return errors;
         }
         let request = AddPartitions {

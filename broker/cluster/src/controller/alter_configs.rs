@@ -1,8 +1,8 @@
 //! AlterConfigs and IncrementalAlterConfigs: settings of topics, groups, brokers and client metrics change while everything
 //! runs.
 //!
-//! A resource's changes are made together or not at all, whatever becomes of other resources. What would have no effect
-//! is refused: of a broker's settings only those change that [`live_settings`] names.
+//! A resource's changes are made together or not at all, whatever becomes of other resources. Of a broker's settings only
+//! those change that [`live_settings`] names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::client_metrics::{self, INTERVALS_MS, Subscription};
 use crate::machine::Decision;
 use crate::metadata::features::ELIGIBLE_LEADER_REPLICAS;
 use crate::metadata::{Image, Layers, MetadataRecord, Overrides, ResourceKind};
-use crate::setting::{Kind, Setting};
+use crate::setting::{Kind, Setting, has_reference};
 use crate::{group_settings, live_settings, topic_settings};
 
 /// Resources to change, some of which may be refused. The reply has an outcome for each, in the same order.
@@ -67,9 +67,6 @@ const STRING_BYTES_MAX: usize = i16::MAX as usize;
 /// What one request may add to the log. Kafka's largest batch of records.
 const RECORD_BYTES_MAX: usize = 8 << 20;
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
-/// Of brokers, beside their live settings, where there are others to copy from.
-const REPLICATION_RATES: [&str; 2] =
-    ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 
 impl Controller {
     pub fn alter_configs(&self, command: &AlterConfigs) -> Decision<MetadataRecord, Outcomes> {
@@ -204,16 +201,12 @@ impl AlterConfigs {
         let none = Overrides::default();
         let screened = |(resource, target): (&Altered, Result<Target, Refused>)| {
             let Target { kind: kind @ ResourceKind::Broker, name } = target? else { return Ok(()) };
-            for change in resource.changes.iter().filter(|change| change.operation != operation::DELETE) {
-                if REPLICATION_RATES.contains(&change.name.as_str()) {
-                    check_rate(change)?;
-                } else if !name.is_empty() {
-                    // What is said of all brokers may be meant for those of another make.
-                    check_setting_name(kind, &change.name)?;
-                }
+            // What is said of all brokers may be meant for those of another make.
+            if !name.is_empty() {
+                let mut set = resource.changes.iter().filter(|change| change.operation != operation::DELETE);
+                set.try_for_each(|change| check_setting_name(kind, &change.name))?;
             }
-            let mut known = resource.clone();
-            known.changes.retain(|change| setting(kind, &change.name).is_some());
+            let known = known_changes(resource);
             known.changes.iter().try_for_each(|change| check_operation(kind, change))?;
             let before = image.configs.of(kind, &name).unwrap_or(&none);
             check_live(
@@ -225,14 +218,25 @@ impl AlterConfigs {
         };
         self.resources.iter().zip(targets(node_id, &self.resources)).map(screened).collect()
     }
+
+    /// For each resource that is this broker or all brokers: its name in the image, and its settings after the
+    /// changes. None for other resources, and for one that is refused whatever its values are.
+    pub fn broker_settings_after(&self, image: &Image, node_id: i32) -> Vec<Option<(String, Overrides)>> {
+        let none = Overrides::default();
+        let after = |(resource, target): (&Altered, Result<Target, Refused>)| {
+            let Target { kind, name } = target.ok().filter(|it| it.kind == ResourceKind::Broker)?;
+            let before = image.configs.of(kind, &name).unwrap_or(&none);
+            Some((name, changed(kind, &known_changes(resource), before).ok()?))
+        };
+        self.resources.iter().zip(targets(node_id, &self.resources)).map(after).collect()
+    }
 }
 
-fn check_rate(change: &Change) -> Result<(), Refused> {
-    let text = change.value.as_deref().unwrap_or_default();
-    match text.trim().parse::<i64>() {
-        Ok(0..) if change.operation == operation::SET => Ok(()),
-        _ => Err(invalid_request(format!("Invalid value {text} for configuration {}", change.name))),
-    }
+/// A broker's changes without those of settings that cannot change here.
+fn known_changes(resource: &Altered) -> Altered {
+    let mut known = resource.clone();
+    known.changes.retain(|change| live_settings::find(&change.name).is_some());
+    known
 }
 
 /// What is to be changed, as far as that can be told without looking at what there is.
@@ -309,14 +313,17 @@ fn changed(kind: ResourceKind, resource: &Altered, before: &Overrides) -> Result
 
 /// Kafka: what is judged is what would hold for this broker, whoever's settings change.
 fn check_live(now: &Layers<'_>, name: &str, before: &Overrides, after: &Overrides) -> Result<(), Refused> {
-    for (name, text) in after.iter().filter(|(name, text)| before.get(name) != Some(text)) {
-        let setting = live_settings::find(name).expect("other settings are not set");
-        setting.parse(text).map_err(|invalid| invalid_request(invalid.0))?;
-        // Kafka: a topic may keep nothing, but that is no default.
-        if name == "log.retention.ms" && text.trim() == "0" {
-            return Err(invalid_request(format!(
-                "{name} must be unlimited (-1) or, greater than or equal to 1"
-            )));
+    let mut spellings = BTreeMap::<String, usize>::new();
+    after.iter().for_each(|(key, _)| *spellings.entry(key.to_lowercase()).or_default() += 1);
+    for (key, text) in after.iter().filter(|(key, text)| before.get(key) != Some(text)) {
+        check_live_value(key, text)?;
+        if name.is_empty() && live_settings::per_broker_only(key).is_some() {
+            return Err(invalid_request(format!("{key} cannot be set for all brokers; give a broker's id.")));
+        }
+        // Listeners' names have no letter case, so only one of the two would be in force.
+        if spellings[&key.to_lowercase()] > 1 {
+            let message = format!("{key} is already set in another letter case; delete that one first.");
+            return Err(invalid_request(message));
         }
     }
     let then = match name {
@@ -324,6 +331,21 @@ fn check_live(now: &Layers<'_>, name: &str, before: &Overrides, after: &Override
         _ => Layers { broker: Some(after), ..*now },
     };
     live_settings::check(now, &then).map_err(|invalid| invalid_request(invalid.0))
+}
+
+fn check_live_value(name: &str, text: &str) -> Result<(), Refused> {
+    let setting = live_settings::find(name).expect("other settings are not set");
+    setting.parse(text).map_err(|invalid| invalid_request(invalid.0))?;
+    // Kafka: a topic may keep nothing, but that is no default.
+    if name == "log.retention.ms" && text.trim() == "0" {
+        return Err(invalid_request(format!("{name} must be unlimited (-1) or, greater than or equal to 1")));
+    }
+    if setting.kind.is_sensitive() && has_reference(text) {
+        return Err(invalid_request(format!(
+            "{name} has a ${{...}} reference, which is not resolved in dynamic settings; give the value itself."
+        )));
+    }
+    Ok(())
 }
 
 fn check_operation(kind: ResourceKind, change: &Change) -> Result<(), Refused> {

@@ -385,11 +385,23 @@ def brokers_live_replaced(b):
         _then(b, BROKER, me, [INTERVAL], note=f"then {name!r} {op} {value}")
 
 
+def brokers_without_effect(b):
+    """They mean nothing to Millstream, which stores and describes them all the same; in the end it is as it was."""
+    me = str(b.broker.node_id)
+    sets = {"num.io.threads": "9", "log.cleaner.threads": "2", "log.cleaner.io.buffer.size": "600000", "log.flush.interval.messages": "1234", "log.flush.interval.ms": "5000"}
+    for name in (me, ""):
+        for key, value in sets.items():
+            _alter(b, 1, name, (key, SET, "x"), kind=BROKER, note=f"{name!r} {key}=x")
+            _alter(b, 1, name, (key, SET, value), kind=BROKER, note=f"{name!r} {key}={value}")
+        _then(b, BROKER, name, list(sets), note=f"then {name!r}")
+        _alter(b, 1, name, *((key, DELETE, None) for key in sets), kind=BROKER, note=f"{name!r} without them")
+        _then(b, BROKER, name, list(sets), note=f"in the end {name!r}")
+
+
 def brokers_not_changeable(b):
-    """Kafka changes these while it runs."""
-    for key, value in (("num.io.threads", "9"), ("log.cleaner.threads", "1"), ("log.cleaner.io.buffer.size", "600000"), ("no.such.config", "1")):
-        _alter(b, 1, "", (key, SET, value), kind=BROKER, ValidateOnly=True, note=f"{key}={value}")
-        _replace(b, 2, str(b.broker.node_id), (key, value), kind=BROKER, ValidateOnly=True, note=f"{key}={value}")
+    """Kafka stores names that it does not know, for its plug-ins."""
+    _alter(b, 1, "", ("no.such.config", SET, "1"), kind=BROKER, ValidateOnly=True, note="no.such.config=1")
+    _replace(b, 2, str(b.broker.node_id), ("no.such.config", "1"), kind=BROKER, ValidateOnly=True, note="no.such.config=1")
     for key in ("num.partitions", "no.such.config"):
         _alter(b, 1, "", (key, APPEND, "1"), kind=BROKER, ValidateOnly=True, note=f"append to {key}")
 

@@ -1,0 +1,113 @@
+//! `KAFKA_` variables, which configure the container image as they do Apache Kafka's: each one is a line of a
+//! properties file. Bitnami's `KAFKA_CFG_` prefix is understood too.
+
+use std::path::Path;
+
+use super::file::Entry;
+use super::properties;
+use super::providers::Elsewhere;
+use super::values::{Origin, Problem};
+use super::variables::IN_IMAGE;
+
+/// Where Apache Kafka's image looks for a mounted configuration file.
+pub(crate) const MOUNTED_FILE: &str = "/mnt/shared/config/server.properties";
+const SECRETS: &str = "/etc/kafka/secrets";
+const PREFIX: &str = "KAFKA_";
+const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
+
+/// Options of the JVM and its logging. The JAAS file that `KAFKA_OPTS` names is read with the SASL settings.
+const NO_SETTINGS: &[&str] = &[
+    "KAFKA_VERSION",
+    "KAFKA_OPTS",
+    "KAFKA_HEAP_OPTS",
+    "KAFKA_GC_LOG_OPTS",
+    "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_JMX_OPTS",
+    "KAFKA_JMX_HOSTNAME",
+    "KAFKA_JMX_PORT",
+    "KAFKA_LOG4J_OPTS",
+    "KAFKA_LOG4J_LOGGERS",
+    "KAFKA_LOG4J_ROOT_LOGLEVEL",
+    "KAFKA_TOOLS_LOG4J_LOGLEVEL",
+];
+const CLUSTER_IDS: &[&str] = &["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
+/// Variables that name a store in [`SECRETS`], and the setting that gets its path.
+const STORES: &[(&str, &str)] = &[
+    ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
+    ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
+];
+/// Variables that name a file in [`SECRETS`], and the setting that gets its content.
+const CREDENTIALS: &[(&str, &str)] = &[
+    ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
+    ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
+    ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
+];
+
+/// Whether this process runs in the container image.
+pub(crate) fn are_read(environment: &[(String, String)]) -> bool {
+    environment.iter().any(|(name, text)| name == IN_IMAGE && text.trim().eq_ignore_ascii_case("true"))
+}
+
+/// The warning for variables that are set outside the image. Values may be secrets.
+pub(super) fn not_read(environment: &[(String, String)]) -> Option<String> {
+    let names: Vec<&str> = settings(environment).into_iter().map(|(name, _)| name.as_str()).collect();
+    names.iter().any(|name| name.starts_with(PREFIX)).then(|| {
+        let names = names.join(", ");
+        format!("variables that are not read outside the container image: {names}; use MILLSTREAM_ variables")
+    })
+}
+
+/// The settings that the variables give; of two for the same setting, the later one wins.
+pub(super) fn entries(elsewhere: &Elsewhere<'_>, problems: &mut Vec<Problem>) -> Vec<Entry> {
+    let (mut entries, mut from_files) = (Vec::new(), Vec::new());
+    for (variable, text) in settings(elsewhere.environment) {
+        let origin = Origin::KafkaVariable(variable.clone());
+        let entry = |name: &str, text: String| Entry::at(origin.clone(), name, text);
+        let mut fail = |message: String| problems.push(Problem { origin: origin.clone(), message });
+        let lookup = |table: &[(&str, &'static str)]| table.iter().find(|it| it.0 == variable).map(|it| it.1);
+        let path = format!("{SECRETS}/{text}");
+        if CLUSTER_IDS.contains(&variable.as_str()) {
+            entries.extend((!text.is_empty()).then(|| entry("cluster_id", text.clone())));
+        } else if let Some(name) = lookup(STORES) {
+            from_files.extend((!text.is_empty()).then(|| entry(name, path)));
+        } else if let Some(name) = lookup(CREDENTIALS) {
+            match (elsewhere.read)(Path::new(&path)) {
+                Ok(bytes) => from_files.push(entry(name, String::from_utf8_lossy(&bytes).into_owned())),
+                Err(_) if text.is_empty() => {}
+                // Not the name: some put the password itself there.
+                Err(why) => fail(format!("failed to read the file that it names in {SECRETS}: {why}")),
+            }
+        } else {
+            match properties::value(text) {
+                Some(text) => entries.push(entry(&setting_name(variable), text)),
+                None => fail(properties::BAD_ESCAPE.to_owned()),
+            }
+        }
+    }
+    entries.extend(from_files);
+    entries
+}
+
+/// Kafka: without `listeners`, the image listens on every address at the advertised ports.
+pub(super) fn listeners_for(advertised: &[String]) -> String {
+    let on_every_address = |text: &String| match (text.split_once("://"), text.rsplit_once(':')) {
+        (Some((name, _)), Some((_, port))) => format!("{name}://0.0.0.0:{port}"),
+        _ => text.clone(),
+    };
+    advertised.iter().map(on_every_address).collect::<Vec<_>>().join(",")
+}
+
+/// In an order that does not depend on the process's: `KAFKA_CFG_` variables last.
+fn settings(environment: &[(String, String)]) -> Vec<&(String, String)> {
+    let is_setting =
+        |name: &str| CLUSTER_IDS.contains(&name) || name.starts_with(PREFIX) && !NO_SETTINGS.contains(&name);
+    let mut found: Vec<_> = environment.iter().filter(|(name, _)| is_setting(name)).collect();
+    found.sort_by_key(|(name, _)| (name.starts_with(BITNAMI_PREFIX), name.clone()));
+    found
+}
+
+/// Kafka: `_` is a dot, `__` an underscore and `___` a dash.
+fn setting_name(variable: &str) -> String {
+    let key = variable.strip_prefix(BITNAMI_PREFIX).or_else(|| variable.strip_prefix(PREFIX));
+    key.unwrap_or(variable).to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_")
+}

@@ -1,0 +1,217 @@
+//! Settings that keep somebody out, given where they have no effect: under a misspelt name, for a listener
+//! that does not exist, or for one that cannot apply them. The start is refused if that leaves a listener
+//! more open than the configuration says. Otherwise there is a warning.
+
+use std::collections::BTreeMap;
+
+use cluster::metadata::SecurityProtocol;
+
+use super::access::AUTHORIZER;
+use super::broker_settings;
+use super::listeners::{self, Declared, HTTP};
+use super::values::{Origin, Problem, Scoped, Values, distance};
+
+/// The listeners that a setting is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Subject {
+    All,
+    Tls,
+    Login,
+}
+
+const CLIENT_AUTH: &str = "ssl.client.auth";
+const MECHANISMS: &str = "sasl.enabled.mechanisms";
+const REAUTH: &str = "connections.max.reauth.ms";
+const RECEIVE_SIZE: &str = "sasl.server.max.receive.size";
+const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+const TRUST_MANAGER: &str = "ssl.trustmanager.algorithm";
+/// Java's names for the standard validation of certificates.
+const TRUST_MANAGERS: &[&str] = &["PKIX", "SunPKIX", "SunX509", "X509", "X.509", ""];
+
+const RESTRICTING: &[(&str, Subject)] = &[
+    (AUTHORIZER, Subject::All),
+    ("listeners", Subject::All),
+    (listeners::PROTOCOLS, Subject::All),
+    ("principal.builder.class", Subject::All),
+    ("create.topic.policy.class.name", Subject::All),
+    ("alter.config.policy.class.name", Subject::All),
+    ("max.connections", Subject::All),
+    ("max.connections.per.ip", Subject::All),
+    ("max.connections.per.ip.overrides", Subject::All),
+    ("max.connection.creation.rate", Subject::All),
+    ("http_tls", Subject::All),
+    ("http_login", Subject::All),
+    (CLIENT_AUTH, Subject::Tls),
+    ("ssl.cipher.suites", Subject::Tls),
+    ("ssl.enabled.protocols", Subject::Tls),
+    ("ssl.engine.factory.class", Subject::Tls),
+    ("ssl.principal.mapping.rules", Subject::Tls),
+    ("ssl.truststore.certificates", Subject::Tls),
+    ("ssl.truststore.location", Subject::Tls),
+    (MECHANISMS, Subject::Login),
+    (REAUTH, Subject::Login),
+    ("sasl.kerberos.principal.to.local.rules", Subject::Login),
+    ("sasl.oauthbearer.expected.audience", Subject::Login),
+    ("sasl.oauthbearer.expected.issuer", Subject::Login),
+    ("sasl.oauthbearer.jwt.validator.class", Subject::Login),
+    ("sasl.server.callback.handler.class", Subject::Login),
+];
+
+impl Subject {
+    fn includes(self, protocol: SecurityProtocol) -> bool {
+        match self {
+            Self::All => true,
+            Self::Tls => protocol.is_encrypted(),
+            Self::Login => protocol.wants_login(),
+        }
+    }
+}
+
+/// Whether a setting keeps somebody out.
+fn restricts(name: &str) -> bool {
+    RESTRICTING.iter().any(|(restricting, _)| *restricting == name)
+}
+
+/// All that was given, compared with the listeners that it is for.
+pub(super) struct Restrictions<'a> {
+    values: &'a Values,
+    listeners: Vec<Declared>,
+}
+
+impl<'a> Restrictions<'a> {
+    pub(super) fn new(values: &'a Values, cores: &[Values]) -> Self {
+        Self { values, listeners: listeners::declared(values, cores) }
+    }
+
+    /// Whether it matters who a client is.
+    pub(super) fn identify_clients(&self) -> bool {
+        self.values.text(AUTHORIZER).is_some_and(|class| !class.is_empty())
+            || self.listeners.iter().any(|it| it.protocol != SecurityProtocol::Plaintext)
+    }
+
+    /// Refuses an unknown name that is a slip away from a restricting setting which is not in force.
+    pub(super) fn misspelt(&self, name: &str, text: &str, origin: &Origin) -> Option<Problem> {
+        let name = name.to_lowercase().replace('_', ".");
+        // Under other prefixes the same names configure plug-ins' own clients.
+        let is_scoped = name.starts_with("listener");
+        let suffixes = name.match_indices('.').filter(|_| is_scoped).map(|(at, _)| &name[at + 1..]);
+        let (meant, is_whole) = std::iter::once(name.as_str()).chain(suffixes).find_map(|wrong| {
+            let near = RESTRICTING.iter().map(|(it, _)| (distance(wrong, &it.replace('_', ".")), *it)).min();
+            let (_, meant) = near.filter(|(slips, it)| *slips <= if it.len() < 12 { 1 } else { 2 })?;
+            Some((meant, wrong == name))
+        })?;
+        if is_whole && self.values.given(meant).is_some() {
+            return None;
+        }
+        self.listener_without(meant, None, text)?;
+        let message = format!(
+            "unknown setting that looks like `{meant}`, which would not be enforced; correct or remove it"
+        );
+        Some(Problem { origin: origin.clone(), message })
+    }
+
+    /// A client listener that would be restricted if it had this value, and has none of its own.
+    fn listener_without(&self, name: &str, mechanism: Option<&str>, text: &str) -> Option<&Declared> {
+        let (_, subject) = RESTRICTING.iter().find(|(restricting, _)| *restricting == name)?;
+        let is = |value: Option<String>| value.is_some_and(|it| it.eq_ignore_ascii_case(text.trim()));
+        if text.trim().is_empty() || is(Values::default().value(name).map(|it| it.to_string())) {
+            return None;
+        }
+        self.listeners.iter().filter(|it| !it.is_controllers && subject.includes(it.protocol)).find(|it| {
+            let own = self.values.narrowed_to(&it.name).narrowed_to(mechanism.unwrap_or_default());
+            !self.values.is_given_for(&it.name, name) && !is(own.value(name).map(|it| it.to_string()))
+        })
+    }
+
+    pub(super) fn check(&self, problems: &mut Vec<Problem>, warnings: &mut Vec<String>) {
+        let mut ignored: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for scoped in self.values.scoped() {
+            let Some((why, is_open)) = self.without_effect(&scoped) else { continue };
+            if is_open {
+                let message = format!("`{scoped}` would not be enforced: {why}; correct or remove it");
+                problems.push(Problem { origin: scoped.given.origin.clone(), message });
+            } else {
+                ignored.entry(why).or_default().push(scoped.to_string());
+            }
+        }
+        warnings.extend(ignored.iter().map(|(why, names)| format!("ignored, {why}: {}", names.join(", "))));
+        problems.extend(self.trust_manager());
+        self.check_general(problems, warnings);
+    }
+
+    /// Why a listener's setting has no effect, and whether that leaves something open.
+    fn without_effect(&self, scoped: &Scoped<'_>) -> Option<(String, bool)> {
+        let Scoped { listener, mechanism, name, given } = *scoped;
+        let upper = listener.to_uppercase();
+        let Some(declared) = self.listeners.iter().find(|it| it.name == upper) else {
+            let is_open = self.listener_without(name, mechanism, &given.text).is_some();
+            // HTTP is switched off, and its settings with it.
+            return (upper != HTTP).then(|| (format!("there is no listener {upper}"), is_open));
+        };
+        let is_of_login = name.starts_with("sasl.") || name == REAUTH;
+        let default = broker_settings::find(name).and_then(|row| row.setting.default_value());
+        let restricts = restricts(name) && default.as_ref() != Some(&given.value);
+        if declared.is_controllers {
+            None
+        } else if name == RECEIVE_SIZE {
+            let is_lower = given.value.as_i64() < Some(self.values.long(name));
+            Some(("one limit holds for all listeners".to_owned(), is_lower))
+        } else if mechanism.is_some() && (!is_of_login || name == MECHANISMS) {
+            let is_in_force = self.values.narrowed_to(listener).value(name).as_ref() == Some(&given.value);
+            Some(("a SASL mechanism has no such setting".to_owned(), restricts && !is_in_force))
+        } else if name.starts_with("ssl.") && !declared.protocol.is_encrypted() {
+            let why = match declared.is_http {
+                true => "`http_tls` is not set".to_owned(),
+                false => format!("listener {upper} does not use TLS"),
+            };
+            Some((why, name == CLIENT_AUTH && given.text == "required"))
+        } else if declared.is_http && !name.starts_with("ssl.") {
+            let why = "HTTP has only `ssl.` settings, and `http_login` for logins".to_owned();
+            Some((why, restricts && !is_of_login))
+        } else if is_of_login && !declared.protocol.wants_login() {
+            Some((format!("listener {upper} does not use SASL"), false))
+        } else {
+            None
+        }
+    }
+
+    /// Another algorithm is a plug-in that decides whom to trust.
+    fn trust_manager(&self) -> Option<Problem> {
+        let encrypted = self.listeners.iter().filter(|it| it.protocol.is_encrypted());
+        let own = encrypted.map(|it| self.values.narrowed_to(&it.name)).find(|own| {
+            let algorithm = own.text(TRUST_MANAGER).unwrap_or_default();
+            !TRUST_MANAGERS.iter().any(|it| it.eq_ignore_ascii_case(&algorithm))
+        })?;
+        let message = format!("`{TRUST_MANAGER}`: only PKIX validation is supported; remove the setting");
+        Some(own.problem(TRUST_MANAGER, message))
+    }
+
+    /// Settings for all listeners, of which none can apply them.
+    fn check_general(&self, problems: &mut Vec<Problem>, warnings: &mut Vec<String>) {
+        let values = self.values;
+        let none_is = |subject: Subject| !self.listeners.iter().any(|it| subject.includes(it.protocol));
+        if none_is(Subject::Tls) && values.text(CLIENT_AUTH).as_deref() != Some("none") {
+            warnings.push(format!("ignored, no listener uses TLS: {CLIENT_AUTH}"));
+        }
+        for name in [MECHANISMS, "sasl.jaas.config"] {
+            if none_is(Subject::Login) && values.given(name).is_some() {
+                warnings.push(format!("ignored, no listener uses SASL: {name}"));
+            }
+        }
+        if values.given(AUTHORIZER).is_none() {
+            if values.given(ALLOW_EVERYONE).is_some() && !values.boolean(ALLOW_EVERYONE) {
+                let message = format!(
+                    "`{ALLOW_EVERYONE}` would not be enforced without an authorizer; set `{AUTHORIZER}`, or \
+                     remove it"
+                );
+                problems.push(values.problem(ALLOW_EVERYONE, message));
+            } else if values.given("super.users").is_some() {
+                warnings.push(format!("ignored, `{AUTHORIZER}` is not set and all is allowed: super.users"));
+            }
+        }
+        let is_plain_http = |it: &Declared| it.is_http && !it.protocol.is_encrypted();
+        if values.boolean("http_login") && self.listeners.iter().any(is_plain_http) {
+            warnings.push("`http_login` takes passwords in clear text: set `http_tls=true`".to_owned());
+        }
+    }
+}

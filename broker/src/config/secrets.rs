@@ -1,0 +1,31 @@
+//! Keeps secrets out of messages. A stray line break turns part of a secret into the name of a setting, and
+//! a missing one turns a secret into part of another setting's value.
+
+use super::broker_settings;
+
+/// Longer than any setting behind the names of a listener and a mechanism.
+const NAME_BYTES_MAX: usize = 128;
+
+/// Whether a text is spelled like a setting's name. Base64 and most passwords are not.
+pub(super) fn is_name(text: &str) -> bool {
+    let first = text.split('.').next().unwrap_or_default();
+    text.len() <= NAME_BYTES_MAX
+        && first.starts_with(|c: char| c.is_ascii_lowercase())
+        && !first.contains(|c: char| c.is_ascii_uppercase())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+}
+
+/// Whether the setting holds a secret, with or without a listener's prefix.
+pub(super) fn is_secret(name: &str) -> bool {
+    names().any(|secret| name.ends_with(secret))
+}
+
+/// The secret setting that is assigned inside a value, if any.
+pub(super) fn assigned_in(text: &str) -> Option<&'static str> {
+    let text = text.to_lowercase().replace('_', ".");
+    names().find(|name| text.split(name).skip(1).any(|rest| rest.trim_start().starts_with(['=', ':'])))
+}
+
+fn names() -> impl Iterator<Item = &'static str> {
+    broker_settings::all().filter(|row| row.setting.kind.is_sensitive()).map(|row| row.setting.name)
+}

@@ -1,0 +1,90 @@
+//! `MILLSTREAM_` variables: the setting that each one stands for. Letter case is ignored.
+
+use cluster::live_settings::LISTENER_PREFIX;
+
+use super::cores::CORES_MAX;
+use super::own_settings::OWN_SETTINGS;
+use super::values::{self, MECHANISMS};
+
+const PREFIX: &str = "MILLSTREAM_";
+/// Set by the container image.
+pub(super) const IN_IMAGE: &str = "MILLSTREAM_IN_IMAGE";
+/// Read elsewhere.
+const OTHERS: &[&str] =
+    &["MILLSTREAM_LOG", "MILLSTREAM_CONFIG", "MILLSTREAM_BOOTSTRAP", "MILLSTREAM_COMMAND_CONFIG", IN_IMAGE];
+const PROVIDER_SETTINGS: &[&str] = &["class", "param.allowed.paths", "param.allowlist.pattern"];
+
+/// What a variable sets.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Meaning {
+    Setting(String),
+    /// `MILLSTREAM_CORE_2_CPU`: a setting in the `[[core]]` table with this index.
+    Core(usize, &'static str),
+    /// A listener's setting, or none; [`listener_setting`] tells once the listeners are known.
+    Other,
+}
+
+/// None for a variable that does not configure the broker.
+pub(super) fn meaning(variable: &str) -> Option<Meaning> {
+    let variable = variable.to_uppercase();
+    let key = variable.strip_prefix(PREFIX).filter(|_| !OTHERS.contains(&variable.as_str()))?;
+    let plain = values::names().find(|name| spelled(name) == key).map(str::to_owned);
+    let setting = plain.or_else(|| provider_setting(key)).map(Meaning::Setting);
+    Some(setting.or_else(|| core_setting(key)).unwrap_or(Meaning::Other))
+}
+
+/// The variable read as the name of a setting, whether or not there is one.
+pub(super) fn dotted(variable: &str) -> String {
+    variable.get(PREFIX.len()..).unwrap_or_default().to_lowercase().replace('_', ".")
+}
+
+/// The full name of a listener's setting. An underscore may stand for a dot, a dash or itself, so the
+/// variable is compared with the names of `listeners`, which are in lower case.
+pub(super) fn listener_setting(variable: &str, listeners: &[String]) -> Option<String> {
+    let variable = variable.to_uppercase();
+    let key = variable.strip_prefix(PREFIX)?.strip_prefix(&spelled(LISTENER_PREFIX))?;
+    let mut readings = Vec::new();
+    for name in values::names().filter(|name| values::is_of_listeners(name)) {
+        let Some(scope) = without_suffix(key, name) else { continue };
+        for mechanism in MECHANISMS {
+            readings.extend(without_suffix(scope, mechanism).map(|it| (it, format!("{mechanism}.{name}"))));
+        }
+        readings.push((scope, name.to_owned()));
+    }
+    let known = readings.iter().rev().find_map(|(it, name)| Some((find(listeners, it)?.clone(), name)));
+    // The missing listener is reported later, as for any other source.
+    let (listener, name) = known.or_else(|| readings.first().map(|(it, name)| (it.to_lowercase(), name)))?;
+    Some(format!("{LISTENER_PREFIX}{listener}.{name}"))
+}
+
+/// The exact name wins, then Kafka's escapes (`__`, `___`), then any name that is spelled alike.
+fn find<'a>(listeners: &'a [String], key: &str) -> Option<&'a String> {
+    let unescaped = key.replace("___", "-").replace("__", "_");
+    let equal = |key: &str| listeners.iter().find(|name| name.eq_ignore_ascii_case(key));
+    equal(key).or_else(|| equal(&unescaped)).or_else(|| listeners.iter().find(|name| spelled(name) == key))
+}
+
+fn without_suffix<'a>(key: &'a str, name: &str) -> Option<&'a str> {
+    let escaped = spelled(&name.replace('-', "___"));
+    let rest = key.strip_suffix(&spelled(name)).or_else(|| key.strip_suffix(&escaped))?;
+    rest.strip_suffix('_').filter(|rest| !rest.is_empty())
+}
+
+fn provider_setting(key: &str) -> Option<String> {
+    let key = key.strip_prefix("CONFIG_PROVIDERS_")?;
+    PROVIDER_SETTINGS.iter().find_map(|name| {
+        Some(format!("config.providers.{}.{name}", without_suffix(key, name)?.to_lowercase()))
+    })
+}
+
+fn core_setting(key: &str) -> Option<Meaning> {
+    let (index, key) = key.strip_prefix("CORE_")?.split_once('_')?;
+    let index = index.parse().ok().filter(|index| *index < CORES_MAX)?;
+    let own = OWN_SETTINGS.iter().find(|own| own.per_core && spelled(own.setting.name) == key)?;
+    Some(Meaning::Core(index, own.setting.name))
+}
+
+/// A name as part of a variable.
+pub(super) fn spelled(name: &str) -> String {
+    name.replace(['.', '-'], "_").to_uppercase()
+}
