@@ -53,6 +53,8 @@ pub(crate) struct Controller {
     unclean_epochs: BTreeMap<String, i32>,
     /// Fetches that wait for the log to grow.
     waiting: Vec<Waker>,
+    /// How many requests came in a client's name.
+    pub(crate) envelopes: usize,
 }
 
 struct Batch {
@@ -83,6 +85,7 @@ impl Controller {
         let machine = Machine::new(CLUSTER_ID, settings);
         let this = Self {
             machine,
+            envelopes: 0,
             epoch: 0,
             snapshot: None,
             batches: Vec::new(),

@@ -109,6 +109,7 @@ fn decide(controller: &mut Controller, head: &RequestHead<'_>, body: &mut Reader
         ApiKey::ApiVersions => framed(head, &versions()),
         ApiKey::FetchSnapshot => framed(head, &controller.fetch_snapshot(&read(body, version))),
         ApiKey::Envelope => {
+            controller.envelopes += 1;
             let request = read::<EnvelopeRequest>(body, version).request_data;
             let mut body = Reader::new(&request);
             let inner = RequestHead::decode(&mut body).expect("a client's request");

@@ -1,5 +1,7 @@
 //! Stories that chance would seldom tell.
 
+mod controller_requests;
+
 use std::time::Duration;
 
 use cluster::metadata::{MetadataRecord, ResourceKind};
