@@ -17,13 +17,13 @@ export INTEROP_CACHE=$cache PYTHONDONTWRITEBYTECODE=1
 scratch=$(mktemp -d)
 pid=
 suites=("$@")
-[ $# -gt 0 ] || suites=(kcat confluent kafka-python aiokafka kafkajs java franz-go tools
+[ $# -gt 0 ] || suites=(kcat confluent kafka-python aiokafka kafkajs platformatic java franz-go tools
   groups-java groups-confluent groups-kafka-python groups-aiokafka groups-kafkajs groups-franz-go groups-kcat groups-tools
   streams transactions connect telemetry kerberos exactly-once transform kill-nine chaos swap cluster machine secure dump-log)
 
 # Nobody waits for groups to form, and members of the new protocol are soon missed.
 quick=(group.initial.rebalance.delay.ms=0 group.consumer.{min.,}heartbeat.interval.ms=500 group.consumer.min.session.timeout.ms=6000 group.consumer.session.timeout.ms=10000 group.consumer.regex.refresh.interval.ms=10000)
-[[ " ${suites[*]} " =~ " "(groups-|streams|transactions|connect|chaos|exactly-once|transform) ]] || quick=()
+[[ " ${suites[*]} " =~ " "(groups-|platformatic|streams|transactions|connect|chaos|exactly-once|transform) ]] || quick=()
 
 start() {
   if [ -n "${MILLSTREAM_BIN:-}" ]; then "$here/broker.sh" start "$@" "${quick[@]}"; else "$here/kafka.sh" start "$@" "${quick[@]}"; fi
@@ -96,7 +96,7 @@ needs() {
     kerberos) has_kerberos && has_class Interop ;;
     groups-kcat) has_kcat && has_java ;;
     confluent | kafka-python | aiokafka | groups-confluent | groups-kafka-python | groups-aiokafka) has_python ;;
-    kafkajs) has_node ;;
+    kafkajs | platformatic) has_node ;;
     groups-kafkajs) has_python && has_node ;;
     franz-go) has_go ;;
     groups-franz-go) has_python && has_go ;;
@@ -310,6 +310,7 @@ run() {
     kafka-python) limited "$cache/python/bin/python" "$here/python/kafka_python.py" "$BOOTSTRAP" ;;
     aiokafka) limited "$cache/python/bin/python" "$here/python/aio.py" "$BOOTSTRAP" ;;
     kafkajs) NODE_PATH=$cache/node/node_modules limited node "$here/node/kafkajs.js" "$BOOTSTRAP" ;;
+    platformatic) NODE_PATH=$cache/node/node_modules limited node "$here/node/platformatic.js" "$BOOTSTRAP" ;;
     java) limited java -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$("$here/kafka.sh" jars)/*" "$here/java/Interop.java" "$BOOTSTRAP" ;;
     franz-go) limited "$cache/franz-go" "$BOOTSTRAP" ;;
     tools) limited "$here/tools.sh" "$BOOTSTRAP" ;;

@@ -75,7 +75,7 @@ class _Producer:
             self.sequences[topic] = at + 1
 
     def end(self, commits, note="", version=None, **more):
-        made = _settled(self.b, "EndTxn", version or self.end_txn, self.me(Committed=commits, **more), f"{'commit' if commits else 'abort'}, {note}")
+        made = _settled(self.b, "EndTxn", self.end_txn if version is None else version, self.me(Committed=commits, **more), f"{'commit' if commits else 'abort'}, {note}")
         if not made["ErrorCode"] and made.get("ProducerId", -1) != -1:
             self.become(made)
         return made
@@ -152,6 +152,35 @@ def partitions_added(b):
         one.add(topic, "of another producer", version, ProducerId=999999, VerifyOnly=True)
         one.add(topic, "of another epoch", version, ProducerEpoch=77, VerifyOnly=True)
         one.add(topic, "of an unknown id", version, TransactionalId=b.name("nobody"), VerifyOnly=True)
+    one.end(False)
+
+
+def internal_partitions_added(b):
+    """Only AddOffsetsToTxn, and brokers, add a partition of an internal topic."""
+    topic = _topic(b)
+    b.new_group()
+    one = _Producer(b, protocol=1)
+    for version in range(4):
+        for name in ("__consumer_offsets", "__transaction_state"):
+            one.add(name, name, version)
+        topics = [{"Name": name, "Partitions": [0, 999]} for name in ("__consumer_offsets", topic)]
+        body = {f"V3AndBelow{key}": value for key, value in one.me(Topics=topics).items()}
+        _settled(b, "AddPartitionsToTxn", version, body, "beside others")
+    one.described("nothing was added")
+    one.add("__consumer_offsets", "as a broker", 4)
+    one.end(False)
+
+
+def offsets_of_empty_group_id(b):
+    topic = _topic(b)
+    b.new_group()
+    one = _Producer(b, protocol=1)
+    parts = [{"PartitionIndex": index, "CommittedOffset": 5, "CommittedMetadata": None} for index in (0, 7)]
+    for note in ("nothing was added", "added"):
+        for version in range(6):
+            _settled(b, "TxnOffsetCommit", version, one.me(GroupId="", Topics=[{"Name": topic, "Partitions": parts}]), note)
+        one.described(note)
+        _settled(b, "AddOffsetsToTxn", 3, one.me(GroupId=""))
     one.end(False)
 
 
