@@ -349,7 +349,7 @@ pub(crate) fn dispatch(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Repl
         Err(reply) => return reply,
     };
     let key = request.header.key;
-    if !caller.identity.borrow_mut().login.admits(key, || host().now_ns()) {
+    if !shard.admits_request(caller, key) {
         return login_failed(shard, Reply::Close(Reason::NotLoggedIn));
     }
     if let Some(whole) = whole.filter(|_| is_for_controller(key) && !keeps_tokens_from(shard, caller, key)) {

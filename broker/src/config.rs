@@ -15,6 +15,7 @@ mod encoding;
 mod file;
 pub(crate) mod groups;
 pub(crate) mod jaas;
+pub(crate) mod java_options;
 mod kafka_file;
 pub(crate) mod kafka_variables;
 mod layers;
@@ -289,7 +290,8 @@ fn build(layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
     let listeners = listeners::read(&values, &cores, sources.host_name);
     let (mut listeners, unopened) = or_all_told(listeners, &mut problems);
     warnings.extend(unopened);
-    let sasl = or_all_told(sasl::read(&values, &mut listeners, &mut warnings), &mut problems);
+    let java = java_options::JavaOptions::new(&sources.environment, sources.read);
+    let sasl = or_all_told(sasl::read(&values, &java, &mut listeners, &mut warnings), &mut problems);
     let cores = planned_cores(&values, &cores, sources.cpus, &listeners, &mut problems);
     let membership = or_told(membership::read(&values, &listeners), &mut problems);
     let http = or_told(http(&values), &mut problems);

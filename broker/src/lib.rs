@@ -28,5 +28,7 @@ pub use server::simulated;
 
 /// What the binary does.
 pub fn main() -> ExitCode {
+    // Order: before any thread is started.
+    security::gssapi::select_configuration();
     cli::run()
 }

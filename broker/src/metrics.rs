@@ -11,6 +11,7 @@ pub(crate) mod coordinators;
 pub(crate) mod exposition;
 pub(crate) mod groups;
 pub(crate) mod histogram;
+pub(crate) mod logins;
 pub(crate) mod membership;
 pub(crate) mod quotas;
 pub(crate) mod replication;
@@ -19,6 +20,7 @@ use clients::ClientMetrics;
 use coordinators::CoordinatorMetrics;
 use groups::GroupMetrics;
 use histogram::Histogram;
+use logins::LoginMetrics;
 use membership::MembershipMetrics;
 use quotas::QuotaMetrics;
 use replication::ReplicationMetrics;
@@ -80,6 +82,7 @@ pub(crate) struct Metrics {
     /// Of the audit log.
     pub(crate) audit_lines_dropped: Counter,
     pub(crate) coordinators: CoordinatorMetrics,
+    pub(crate) logins: LoginMetrics,
     pub(crate) membership: MembershipMetrics,
     pub(crate) replication: ReplicationMetrics,
     /// From a batch's append until it is on stable storage.
@@ -189,6 +192,7 @@ impl Metrics {
             values: [
                 self.values(),
                 self.coordinators.values(),
+                self.logins.values(),
                 self.membership.values(),
                 self.replication.values(),
             ]

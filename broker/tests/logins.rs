@@ -1,7 +1,8 @@
 //! Listeners that ask who comes: clients that others wrote get in by each mechanism, and whoever does not keep to the order is out.
 #![allow(clippy::disallowed_methods, reason = "real processes, sockets and time")]
 
-use std::net::SocketAddr;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -366,6 +367,84 @@ fn tokens_of_an_identity_provider_count_from_the_start_and_only_with_its_keys() 
         // It is of 1970, which is looked at once its signature fits.
         assert_eq!(broker.server.said().contains("it has expired"), has_keys);
     }
+}
+
+fn wait_for(what: &str, mut is_reached: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !is_reached() {
+        assert!(began.elapsed() < PATIENCE, "timed out waiting for {what}");
+        thread::sleep(Duration::from_millis(20));
+    }
+}
+
+#[test]
+fn keys_that_the_identity_provider_withdraws_stop_counting() {
+    let folder = commands::Folder::new("logins-withdrawn-keys");
+    let file = folder.path().join("jwks.json");
+    std::fs::write(&file, include_str!("fixtures/jwt/jwks.json")).unwrap();
+    let settings = [
+        "sasl.enabled.mechanisms=OAUTHBEARER",
+        &format!("sasl.oauthbearer.jwks.endpoint.url=file:{}", file.display()),
+        "sasl.oauthbearer.jwks.endpoint.refresh.ms=1",
+        "sasl.oauthbearer.expected.issuer=https://issuer.example",
+        "sasl.oauthbearer.expected.audience=kafka",
+        // The token is of 1970.
+        "sasl.oauthbearer.clock.skew.seconds=2147483647",
+    ];
+    let broker = Guarded::start("logins-withdrawn", &settings);
+    let is_accepted = || {
+        let token = include_str!("fixtures/jwt/tokens.tsv").split_whitespace().nth(1).unwrap();
+        let mut wire = Wire::connect(broker.address);
+        shake_hands(&mut wire, 1, "OAUTHBEARER");
+        let auth_bytes = format!("n,,\x01auth=Bearer {token}\x01\x01").into();
+        let response: SaslAuthenticateResponse = wire.ask(2, &SaslAuthenticateRequest { auth_bytes });
+        response.error_code == 0 && response.auth_bytes.is_empty()
+    };
+    assert!(is_accepted());
+    std::fs::write(&file, r#"{"keys":[]}"#).unwrap();
+    wait_for("the token to be refused", || !is_accepted());
+}
+
+#[test]
+fn refused_logins_are_all_counted_and_logged_once_per_cause() {
+    let http = free_address();
+    let broker = Guarded::start("logins-refused", &["cores=1", &format!("http_listen={http}")]);
+    for _ in 0..2 {
+        say(&mut broker.greeted(), "carol", "x");
+        say(&mut broker.greeted(), "geheim", "x");
+        shake_hands(&mut Wire::connect(broker.address), 1, "GSSAPI");
+        assert!(!is_served(&mut Wire::connect(broker.address)));
+    }
+    wait_for("the metrics", || TcpStream::connect(&http).is_ok());
+    let (mut stream, mut metrics) = (TcpStream::connect(&http).unwrap(), String::new());
+    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+    stream.read_to_string(&mut metrics).unwrap();
+    let counted = metrics.lines().find(|line| line.starts_with("millstream_logins_refused"));
+    assert!(counted.is_some_and(|line| line.ends_with(" 8")), "{counted:?}");
+    let log = broker.server.said();
+    for cause in ["wrong password for carol", "no such user", "mechanism GSSAPI", "request before login"] {
+        assert_eq!(log.matches(cause).count(), 1, "{cause}: {log}");
+    }
+    assert!(!log.contains("geheim"), "{log}");
+}
+
+#[test]
+fn users_of_the_jaas_file_in_kafka_opts_can_log_in() {
+    let folder = commands::Folder::new("logins-jaas-file");
+    let file = folder.path().join("jaas.conf");
+    let module = "org.apache.kafka.common.security.plain.PlainLoginModule";
+    std::fs::write(&file, format!("KafkaServer {{\n {module} required user_erin=\"e\";\n}};\n")).unwrap();
+    let options = format!("KAFKA_OPTS=-Djava.security.auth.login.config={}", file.display());
+    let wrapper = ["env", &options, "sh", "-c", "exec \"$@\""].map(str::to_owned);
+    let mut server = Server::start_on("logins-jaas", &wrapper, &["--shards", "1"]);
+    server.stop();
+    let address = free_address();
+    let listeners = format!("listeners=PLAINTEXT://{},SASL_PLAINTEXT://{address}", server.address());
+    server.set_arguments(&["--shards", "1", "--set", &listeners, "--set", "sasl.enabled.mechanisms=PLAIN"]);
+    server.start_again();
+    let mut wire = Wire::connect(address.parse().unwrap());
+    shake_hands(&mut wire, 1, "PLAIN");
+    assert_eq!(say(&mut wire, "erin", "e").error_code, 0);
 }
 
 #[test]

@@ -29,6 +29,8 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SaslHa
         Handshake::Untimely => answer(ErrorCode::ILLEGAL_SASL_STATE, Vec::new()),
         Handshake::Interrupts => login_failed(shard, answer(ErrorCode::ILLEGAL_SASL_STATE, Vec::new())),
         Handshake::Unsupported => {
+            let cause = format!("mechanism {} is not in `sasl.enabled.mechanisms`", request.body.mechanism);
+            shard.report_refused_login(caller, None, &cause);
             login_failed(shard, answer(ErrorCode::UNSUPPORTED_SASL_MECHANISM, mechanisms()))
         }
     }

@@ -1,48 +1,79 @@
 //! The form in which Java names a login: `MODULE FLAG option="value" ...;`.
 
+mod file;
+mod tokenizer;
+
 use std::collections::BTreeMap;
 
-use crate::transport::settings::Secret;
+use super::java_options::JavaOptions;
+use crate::transport::settings::{Secret, SslSettings};
+pub(crate) use file::JaasFile;
+use tokenizer::{Token, Tokenizer};
 
 /// One login. Any of its options may be a secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct JaasEntry {
     /// The module's class, without its package.
     pub(crate) module: String,
+    /// Where it was found, for messages.
+    pub(crate) source: String,
     options: BTreeMap<String, Secret>,
 }
 
 /// Java knows them as `LoginModuleControlFlag`.
 const FLAGS: &[&str] = &["required", "requisite", "sufficient", "optional"];
+const SETTING: &str = "`sasl.jaas.config`";
 
 impl JaasEntry {
-    /// No message holds anything of the text: it is full of passwords.
+    /// From the value of `sasl.jaas.config`. No message holds anything of the text: it is full of passwords.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let mut words = Words { rest: text };
-        let module = words.next()?.word().ok_or("it does not begin with the name of a login module")?;
-        let flag = words.next()?.word().unwrap_or_default().to_lowercase();
+        let mut tokens = Tokenizer::new(text, "=;");
+        let mut only_entry = || {
+            let class = tokens.next()?.text().ok_or("it does not begin with the name of a login module")?;
+            let entry = Self::read(&class, &mut tokens)?;
+            if tokens.next()? == Token::End { Ok(entry) } else { Err("there is more than one login module") }
+        };
+        only_entry().map_err(|cause| format!("{SETTING}: {cause}"))
+    }
+
+    /// What follows the module's class, up to and including the `;`.
+    fn read(class: &str, tokens: &mut Tokenizer<'_>) -> Result<Self, &'static str> {
+        let flag = tokens.next()?.text().unwrap_or_default().to_lowercase();
         if !FLAGS.contains(&&*flag) {
-            return Err("the login module is not followed by `required`".to_owned());
+            return Err("the login module is not followed by `required`");
         }
         let mut options = BTreeMap::new();
         loop {
-            let name = match words.next()? {
-                Word::Text(name) => name,
-                Word::Sign(';') => break,
-                _ => return Err("it does not end with `;`".to_owned()),
+            let name = match tokens.next()? {
+                Token::Text(name) => name,
+                Token::Sign(';') => break,
+                _ => {
+                    return Err(
+                        "the entry does not end with `;` (a `//` comment runs to the end of the line)",
+                    );
+                }
             };
-            let equals = words.next()?;
-            let value = words.next()?.word();
-            let (Word::Sign('='), Some(value)) = (equals, value) else {
-                return Err("an option is not NAME=\"VALUE\"".to_owned());
+            let (Token::Sign('='), Token::Text(value)) = (tokens.next()?, tokens.next()?) else {
+                return Err("an option is not NAME=\"VALUE\"");
             };
             options.insert(name, Secret(Some(value)));
         }
-        if words.next()? != Word::End {
-            return Err("there is more than one login module".to_owned());
-        }
-        let module = module.rsplit('.').next().unwrap_or_default().to_owned();
-        Ok(Self { module, options })
+        let module = class.rsplit('.').next().unwrap_or_default().to_owned();
+        Ok(Self { module, source: SETTING.to_owned(), options })
+    }
+
+    /// For HTTPS to an identity provider: the `ssl.` options, and the JVM's trust store if they name none.
+    pub(crate) fn https_settings(&self, java: &JavaOptions) -> Result<SslSettings, String> {
+        let has_trust_store = self.options_of("ssl.truststore.").any(|(name, _)| name != "type");
+        let settings = SslSettings::of(|name| match name {
+            // Kafka: Java's HTTPS client checks the host name whatever this option says.
+            "ssl.endpoint.identification.algorithm" => Some("https".to_owned()),
+            _ => self
+                .option(name)
+                .or_else(|| java.ssl_default(name).filter(|_| !has_trust_store))
+                .map(str::to_owned),
+        });
+        settings.map_err(|(option, cause)| format!("option `{option}` in {}: {cause}", self.source))
     }
 
     pub(crate) fn option(&self, name: &str) -> Option<&str> {
@@ -52,83 +83,6 @@ impl JaasEntry {
     /// All whose names begin so, by the rest of their names.
     pub(crate) fn options_of<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a Secret)> {
         self.options.iter().filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value)))
-    }
-}
-
-#[derive(Debug, PartialEq)]
-enum Word {
-    Text(String),
-    Sign(char),
-    End,
-}
-
-impl Word {
-    fn word(self) -> Option<String> {
-        match self {
-            Self::Text(text) => Some(text),
-            _ => None,
-        }
-    }
-}
-
-struct Words<'a> {
-    rest: &'a str,
-}
-
-impl Words<'_> {
-    fn next(&mut self) -> Result<Word, String> {
-        self.skip_comments();
-        let mut chars = self.rest.chars();
-        match chars.next() {
-            None => Ok(Word::End),
-            Some(quote @ ('"' | '\'')) => {
-                self.rest = chars.as_str();
-                self.quoted(quote).map(Word::Text)
-            }
-            Some(sign @ ('=' | ';')) => {
-                self.rest = chars.as_str();
-                Ok(Word::Sign(sign))
-            }
-            Some(_) => {
-                let ends = |(at, it): (usize, char)| {
-                    let is_end = it.is_whitespace() || matches!(it, '=' | ';' | '"');
-                    (is_end || self.rest[at..].starts_with("/*")).then_some(at)
-                };
-                let (word, rest) =
-                    self.rest.split_at(self.rest.char_indices().find_map(ends).unwrap_or(self.rest.len()));
-                self.rest = rest;
-                Ok(Word::Text(word.to_owned()))
-            }
-        }
-    }
-
-    /// One that does not end goes on to the end.
-    fn skip_comments(&mut self) {
-        self.rest = self.rest.trim_start();
-        while let Some(comment) = self.rest.strip_prefix("/*") {
-            self.rest = comment.split_once("*/").map_or("", |(_, behind)| behind.trim_start());
-        }
-    }
-
-    fn quoted(&mut self, quote: char) -> Result<String, String> {
-        let mut word = String::new();
-        let mut chars = self.rest.chars();
-        loop {
-            match chars.next() {
-                Some(end) if end == quote => break,
-                Some('\\') => match chars.next() {
-                    Some('n') => word.push('\n'),
-                    Some('t') => word.push('\t'),
-                    Some('r') => word.push('\r'),
-                    Some(other) => word.push(other),
-                    None => {}
-                },
-                Some(other) => word.push(other),
-                None => return Err("a quotation mark is not closed".to_owned()),
-            }
-        }
-        self.rest = chars.as_str();
-        Ok(word)
     }
 }
 
@@ -155,6 +109,26 @@ mod tests {
     }
 
     #[test]
+    fn comments_quotes_and_escapes_are_those_of_java() {
+        for (options, expected) in [
+            ("a=\"1\"\n//b=\"2\" c=\"3\"\nd=\"4\"", "a:1 d:4"),
+            ("// it's Alice's; not Bob's\ra=x", "a:x"),
+            ("a=\"1\" / b=\"2\" c=\"3\"\n", "a:1"),
+            ("a=x// b=y c=z\n", "a:x"),
+            ("a=x/* b=y\n c=z */d=w", "a:x d:w"),
+            ("a=\"//x/*y*/\" b='\"'", "a://x/*y*/ b:\""),
+            ("a=\"open\nb=\"2\"", "a:open b:2"),
+            (r#"a="\101\60\477\8\a\b\f\v\q""#, "a:A0'78\x07\x08\x0c\x0bq"),
+            // Java refuses these.
+            ("a=/etc/key b=kafka/host@REALM c=1 d=#x", "a:/etc/key b:kafka/host@REALM c:1 d:#x"),
+        ] {
+            let entry = JaasEntry::parse(&format!("Module required {options}; // the end")).unwrap();
+            let found = entry.options_of("").map(|(name, it)| format!("{name}:{}", it.0.as_deref().unwrap()));
+            assert_eq!(found.collect::<Vec<_>>().join(" "), expected, "{options}");
+        }
+    }
+
+    #[test]
     fn mistakes_are_told_without_what_is_secret() {
         for bad in [
             "",
@@ -164,6 +138,9 @@ mod tests {
             "Module required secret",
             "Module required secret=",
             "Module required a=\"secret",
+            "Module required a=\"x\" //b=\"y\" c=\"secret\";",
+            "Module required\n#a=\"x\" b=\"secret\"\n;",
+            "Module required a=x/secret b=y\n;",
             "Module required; Other required;",
         ] {
             let message = JaasEntry::parse(bad).unwrap_err();

@@ -1,5 +1,7 @@
 //! `sasl.` settings of listeners: how clients show who they are, and for how long that holds.
 
+mod login_modules;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,9 +9,12 @@ use std::time::Duration;
 use cluster::access::KerberosNames;
 
 use super::jaas::JaasEntry;
+use super::java_options::{JavaOptions, KRB5_FILE, KRB5_REALM};
 use super::listeners::Listener;
 use super::values::{Problem, Values};
-use crate::transport::settings::Secret;
+use crate::transport::settings::{Secret, SslSettings};
+pub(crate) use login_modules::client_entry;
+use login_modules::{LoginModules, required};
 
 /// Names with their passwords.
 pub(crate) type Users = BTreeMap<String, Secret>;
@@ -87,9 +92,13 @@ pub(crate) struct ClientLogin {
 impl ClientLogin {
     /// Of this node at others that it reaches by a listener. `setting`: which one names the mechanism.
     pub(crate) fn of_node(values: &Values, listener: &str, setting: &str) -> Result<Self, String> {
-        let own = values.narrowed_to(listener);
-        let mechanism = own.text(setting).unwrap_or_default();
-        Self::of(&mechanism, own.narrowed_to(&mechanism).text(JAAS).as_deref())
+        Self::of_listener(&LoginModules { values, listener, java: &JavaOptions::of_process() }, setting)
+    }
+
+    fn of_listener(modules: &LoginModules<'_>, setting: &str) -> Result<Self, String> {
+        let name = modules.values.narrowed_to(modules.listener).text(setting).unwrap_or_default();
+        let mechanism = Self::supported(&name)?;
+        Self::with(mechanism, modules.find(mechanism)?)
     }
 
     /// With a token of an identity provider.
@@ -100,19 +109,21 @@ impl ClientLogin {
 
     /// From the values of `sasl.mechanism` and `sasl.jaas.config`.
     pub(crate) fn of(mechanism: &str, jaas: Option<&str>) -> Result<Self, String> {
+        let mechanism = Self::supported(mechanism)?;
+        Self::with(mechanism, client_entry(mechanism, jaas, &JavaOptions::of_process())?)
+    }
+
+    fn supported(mechanism: &str) -> Result<Mechanism, String> {
         let known = Mechanism::from_name(mechanism);
-        let supported = known.filter(|it| !matches!(it, Mechanism::Gssapi | Mechanism::OauthBearer));
-        let unsupported = || {
+        known.filter(|it| !matches!(it, Mechanism::Gssapi | Mechanism::OauthBearer)).ok_or_else(|| {
             format!("`{mechanism}` is no SASL mechanism that this side logs in by: there are PLAIN and SCRAM")
-        };
-        let mechanism = supported.ok_or_else(unsupported)?;
-        let jaas = jaas.ok_or_else(|| format!("`{JAAS}` does not say who logs in"))?;
-        let entry = JaasEntry::parse(jaas).map_err(|message| format!("`{JAAS}`: {message}"))?;
-        if entry.module != mechanism.module() {
-            return Err(format!("`{JAAS}` is for {}, not {}", entry.module, mechanism.module()));
-        }
+        })
+    }
+
+    fn with(mechanism: Mechanism, entry: Option<JaasEntry>) -> Result<Self, String> {
+        let entry = required(entry, mechanism, "username and password")?;
         let (Some(user), Some(password)) = (entry.option("username"), entry.option("password")) else {
-            return Err(format!("`{JAAS}` has no username, or no password"));
+            return Err(format!("{} has no username, or no password", entry.source));
         };
         Ok(Self {
             mechanism,
@@ -152,17 +163,24 @@ pub(crate) struct Gssapi {
     pub(crate) keytab: String,
     /// Any that the file has a key of, if none.
     pub(crate) principal: Option<String>,
+    /// Their realm is that of `principal`, which counts only if Kerberos has no default realm.
     pub(crate) names: KerberosNames,
+    /// Overrides `default_realm` of krb5.conf.
+    pub(crate) default_realm: Option<String>,
 }
 
 /// How tokens of an identity provider are judged.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OauthBearer {
     pub(crate) jwks_url: String,
+    /// For an `https:` URL.
+    pub(crate) https: SslSettings,
     pub(crate) refresh_ms: u64,
     pub(crate) retry_ms: u64,
     pub(crate) retry_max_ms: u64,
     pub(crate) issuer: String,
+    /// Only if no issuer is set.
+    pub(crate) allows_any_issuer: bool,
     /// None: for anybody.
     pub(crate) audience: Vec<String>,
     /// Which claim names the user.
@@ -182,6 +200,7 @@ const HANDLERS: &[&str] = &[
 ];
 const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
 const ANY_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
+const ANY_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer";
 const ENABLED: &str = "sasl.enabled.mechanisms";
 const JAAS: &str = "sasl.jaas.config";
 const REAUTH: &str = "connections.max.reauth.ms";
@@ -195,6 +214,7 @@ pub(super) fn failed_delay(values: &Values) -> Duration {
 /// that do not ask: what such a file is for goes on working.
 pub(super) fn read(
     values: &Values,
+    java: &JavaOptions,
     listeners: &mut Vec<Listener>,
     warnings: &mut Vec<String>,
 ) -> Result<BTreeMap<String, Sasl>, Vec<Problem>> {
@@ -205,7 +225,7 @@ pub(super) fn read(
             return true;
         }
         let own = values.narrowed_to(name);
-        match of(&own) {
+        match of(&own, &LoginModules { values, listener: name, java }) {
             Ok(sasl) => _ = all.insert(name.clone(), sasl),
             Err((_, message)) if others_are_left => {
                 warnings.push(format!("listener {name} is not opened: {message}"));
@@ -221,7 +241,7 @@ pub(super) fn read(
     if problems.is_empty() { Ok(all) } else { Err(problems) }
 }
 
-fn of(own: &Values) -> Result<Sasl, (&'static str, String)> {
+fn of(own: &Values, modules: &LoginModules<'_>) -> Result<Sasl, (&'static str, String)> {
     let mut sasl = Sasl::default();
     for name in own.list(ENABLED).unwrap_or_default() {
         let unknown = || (ENABLED, format!("`{name}` is not supported; set `{ENABLED}` to others"));
@@ -229,13 +249,13 @@ fn of(own: &Values) -> Result<Sasl, (&'static str, String)> {
         let values = own.narrowed_to(&name);
         refuse_plug_in(&values)?;
         if mechanism == Mechanism::Plain {
-            sasl.users = users(&values)?;
+            sasl.users = users(modules).map_err(|cause| (JAAS, cause))?;
         }
         if mechanism == Mechanism::OauthBearer {
-            sasl.oauthbearer = Some(OauthBearer::of(&values)?);
+            sasl.oauthbearer = Some(OauthBearer::of(&values, modules)?);
         }
         if mechanism == Mechanism::Gssapi {
-            sasl.gssapi = Some(Arc::new(Gssapi::of(&values)?));
+            sasl.gssapi = Some(Arc::new(Gssapi::of(&values, modules)?));
         }
         let max_reauth_ms = values.long(REAUTH);
         if max_reauth_ms > 0 {
@@ -260,15 +280,25 @@ fn refuse_plug_in(values: &Values) -> Result<(), (&'static str, String)> {
 }
 
 impl Gssapi {
-    fn of(values: &Values) -> Result<Self, (&'static str, String)> {
-        let missing = || {
-            let why = "as in com.sun.security.auth.module.Krb5LoginModule required keyTab=\"FILE\" principal=\"kafka/HOST@REALM\";";
-            (JAAS, format!("GSSAPI needs `{JAAS}` with keyTab and principal, {why}"))
+    fn of(values: &Values, modules: &LoginModules<'_>) -> Result<Self, (&'static str, String)> {
+        const NEEDED: &str = "keyTab=\"FILE\" principal=\"kafka/HOST@REALM\"";
+        let entry =
+            modules.find(Mechanism::Gssapi).and_then(|entry| required(entry, Mechanism::Gssapi, NEEDED));
+        let entry = entry.map_err(|cause| (JAAS, cause))?;
+        let (Some(keytab), Some(principal)) = (entry.option("keyTab"), entry.option("principal")) else {
+            return Err((JAAS, format!("GSSAPI needs {NEEDED} in {}", entry.source)));
         };
-        let entry = jaas(values, Mechanism::Gssapi)?.ok_or_else(missing)?;
-        let keytab = entry.option("keyTab").ok_or_else(missing)?;
-        let principal = entry.option("principal").ok_or_else(missing)?;
-        let (name, realm) = principal.rsplit_once('@').ok_or_else(missing)?;
+        // The Kerberos library silently ignores a configuration file that is missing.
+        if let Some(path) = modules.java.property(KRB5_FILE) {
+            modules.java.read(KRB5_FILE, path).map_err(|cause| (ENABLED, cause))?;
+        }
+        let default_realm = modules.java.property(KRB5_REALM);
+        // Without a realm, the library adds that of krb5.conf.
+        let principal = match default_realm {
+            Some(realm) if !principal.contains('@') => format!("{principal}@{realm}"),
+            _ => principal.to_owned(),
+        };
+        let (name, realm) = principal.rsplit_once('@').unwrap_or((&principal, ""));
         // Kafka: clients ask for a service of this name, and it would have no key.
         let service = values.text(SERVICE).or_else(|| entry.option("serviceName").map(str::to_owned));
         if let Some(service) = service.filter(|it| name.split('/').next() != Some(it.as_str())) {
@@ -277,14 +307,15 @@ impl Gssapi {
         let rules = values.list(LOCAL_RULES).unwrap_or_default();
         Ok(Self {
             keytab: keytab.strip_prefix("file:").unwrap_or(keytab).to_owned(),
-            principal: Some(principal.to_owned()),
             names: KerberosNames::parse(&rules, realm).map_err(|why| (LOCAL_RULES, why))?,
+            principal: Some(principal),
+            default_realm: default_realm.map(str::to_owned),
         })
     }
 }
 
 impl OauthBearer {
-    fn of(values: &Values) -> Result<Self, (&'static str, String)> {
+    fn of(values: &Values, modules: &LoginModules<'_>) -> Result<Self, (&'static str, String)> {
         let needed = |name: &'static str, why: &str| {
             let missing = || (name, format!("OAUTHBEARER needs `{name}`: {why}"));
             values.text(name).filter(|text| !text.is_empty()).ok_or_else(missing)
@@ -294,7 +325,9 @@ impl OauthBearer {
             const JWKS: &str = "sasl.oauthbearer.jwks.endpoint.url";
             return Err((JWKS, format!("`{JWKS}` is neither file:, http: nor https:")));
         }
-        let issuer = needed("sasl.oauthbearer.expected.issuer", "whose tokens count")?;
+        let issuer = needed("sasl.oauthbearer.expected.issuer", "whose tokens count");
+        let allows_any_issuer = issuer.is_err() && values.boolean(ANY_ISSUER);
+        let issuer = if allows_any_issuer { String::new() } else { issuer? };
         let audience = values.list(AUDIENCE).unwrap_or_default();
         if audience.is_empty() && !values.boolean(ANY_AUDIENCE) {
             let why = "for whom tokens are made; or nobody else can use the same identity provider";
@@ -304,12 +337,16 @@ impl OauthBearer {
             ));
         }
         let ms = |name: &str| u64::try_from(values.long(name)).unwrap_or(0);
+        // Only `ssl.` options are used, so the entry may be absent or for another mechanism.
+        let entry = modules.find(Mechanism::OauthBearer).map(Option::unwrap_or_default);
         Ok(Self {
             jwks_url,
+            https: entry.and_then(|it| it.https_settings(modules.java)).map_err(|cause| (JAAS, cause))?,
             refresh_ms: ms("sasl.oauthbearer.jwks.endpoint.refresh.ms"),
             retry_ms: ms("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"),
             retry_max_ms: ms("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"),
             issuer,
+            allows_any_issuer,
             audience,
             user_claim: values.text("sasl.oauthbearer.sub.claim.name").unwrap_or_default(),
             clock_skew_ms: values.long("sasl.oauthbearer.clock.skew.seconds").max(0) * 1000,
@@ -317,25 +354,16 @@ impl OauthBearer {
     }
 }
 
-/// What a mechanism's login module was told, if anything.
-fn jaas(values: &Values, mechanism: Mechanism) -> Result<Option<JaasEntry>, (&'static str, String)> {
-    let Some(text) = values.text(JAAS) else { return Ok(None) };
-    let entry = JaasEntry::parse(&text).map_err(|message| (JAAS, format!("`{JAAS}`: {message}")))?;
-    let (found, wanted) = (&entry.module, mechanism.module());
-    if found != wanted {
-        return Err((JAAS, format!("`{JAAS}` of {} is for {found}, not {wanted}", mechanism.name())));
-    }
-    Ok(Some(entry))
-}
-
-fn users(values: &Values) -> Result<Users, (&'static str, String)> {
-    let entry = jaas(values, Mechanism::Plain)?.unwrap_or_default();
+fn users(modules: &LoginModules<'_>) -> Result<Users, String> {
+    const NEEDED: &str = "user_alice=\"PASSWORD\"";
+    let entry =
+        required(modules.find(Mechanism::Plain)?, Mechanism::Plain, &format!("users, as in {NEEDED}"))?;
     let users: Users = entry.options_of("user_").map(|(name, it)| (name.to_owned(), it.clone())).collect();
     if users.is_empty() {
-        return Err((
-            JAAS,
-            format!("PLAIN has no users: `{JAAS}` has to name them, as in user_alice=\"PASSWORD\""),
-        ));
+        return Err(format!("PLAIN has no users: {} has to name them, as in {NEEDED}", entry.source));
     }
     Ok(users)
 }
+
+#[cfg(test)]
+mod tests;

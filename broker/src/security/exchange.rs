@@ -52,15 +52,22 @@ pub(crate) enum Step {
 pub(crate) struct Refused {
     /// What the client is told; if none, no more than that.
     pub(crate) message: Option<String>,
+    /// For the log only.
+    pub(crate) cause: Option<String>,
 }
 
 impl Refused {
     pub(crate) fn plainly() -> Self {
-        Self { message: None }
+        Self { message: None, cause: None }
     }
 
     pub(crate) fn because(message: impl Into<String>) -> Self {
-        Self { message: Some(message.into()) }
+        Self { message: Some(message.into()), cause: None }
+    }
+
+    /// The client must not learn the cause.
+    pub(crate) fn privately(cause: impl Into<String>) -> Self {
+        Self { message: None, cause: Some(cause.into()) }
     }
 }
 
@@ -87,6 +94,11 @@ impl Exchange {
     /// Whether a step reads files: it has no place on a core.
     pub(crate) fn blocks(&self) -> bool {
         matches!(self, Self::Gssapi(_))
+    }
+
+    /// Whether [`Known::unfit`] has been called, and the client has only to acknowledge the refusal.
+    pub(crate) fn has_refused_token(&self) -> bool {
+        matches!(self, Self::OauthBearer(server) if server.is_refused)
     }
 
     pub(crate) fn step(&mut self, message: &[u8], known: &Known<'_>) -> Result<Step, Refused> {

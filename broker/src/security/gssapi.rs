@@ -1,6 +1,7 @@
 //! GSSAPI (RFC 4752): Kerberos says who a client is. Every step may block.
 
 use super::exchange::{Refused, Shown, Step};
+use crate::config::java_options::{JavaOptions, KRB5_FILE};
 use crate::config::sasl::Gssapi;
 
 mod library;
@@ -39,6 +40,13 @@ impl Clone for Server {
 /// No layer of its own below Kafka's messages, which then need no size either.
 const NO_LAYER: [u8; 4] = [1, 0, 0, 0];
 
+/// Makes the library read the krb5.conf that `KAFKA_OPTS` names. To be called before a second thread exists.
+pub(crate) fn select_configuration() {
+    if let Some(path) = JavaOptions::of_process().property(KRB5_FILE) {
+        library::select_configuration(path);
+    }
+}
+
 /// Whether anybody could log in.
 pub(crate) fn check(rules: &Gssapi) -> Result<(), String> {
     Context::new(&rules.keytab, rules.principal.as_deref()).map(drop)
@@ -46,10 +54,7 @@ pub(crate) fn check(rules: &Gssapi) -> Result<(), String> {
 
 impl Server {
     pub(crate) fn step(&mut self, message: &[u8], rules: &Gssapi) -> Result<Step, Refused> {
-        self.next(message, rules).map_err(|why| {
-            tracing::info!(why, "Kerberos refuses a login");
-            Refused::plainly()
-        })
+        self.next(message, rules).map_err(Refused::privately)
     }
 
     fn next(&mut self, message: &[u8], rules: &Gssapi) -> Result<Step, String> {
@@ -58,17 +63,11 @@ impl Server {
             Stage::Accepting(context) => self.accept(context, message),
             Stage::Known(context, client) => self.offer(context, client),
             Stage::Offered(mut context, client) => {
-                let chosen = context.unwrap(message)?;
-                let Some((layer, authorize)) = chosen.split_first_chunk::<4>() else {
-                    return Err("the client's choice is malformed".to_owned());
+                check_choice(&context.unwrap(message)?)?;
+                let user = match rules.default_realm.clone().or_else(|| context.default_realm()) {
+                    Some(realm) => rules.names.user_with_default_realm(&client, &realm)?,
+                    None => rules.names.user(&client)?,
                 };
-                if layer[0] != NO_LAYER[0] {
-                    return Err("the client wants all that follows to be signed".to_owned());
-                }
-                if !authorize.is_empty() && authorize != client.as_bytes() {
-                    return Err("the client wants to act for somebody else".to_owned());
-                }
-                let user = rules.names.user(&client)?;
                 Ok(Step::Done(Vec::new(), Shown::user(&user)))
             }
         }
@@ -88,5 +87,26 @@ impl Server {
         let offer = context.wrap(&NO_LAYER)?;
         self.stage = Stage::Offered(context, client);
         Ok(Step::GoesOn(offer))
+    }
+}
+
+/// The client's last message: a security layer, a buffer size, and an authorization id. Kafka: that id is ignored,
+/// and the ticket alone says who the client is. Python's clients send the name of the service there.
+fn check_choice(choice: &[u8]) -> Result<(), &'static str> {
+    match choice.first_chunk::<4>() {
+        Some([layer, ..]) if *layer == NO_LAYER[0] => Ok(()),
+        Some(_) => Err("the client wants all that follows to be signed"),
+        None => Err("the client's choice is malformed"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn authorization_id_is_ignored_but_a_security_layer_is_refused() {
+        assert_eq!(check_choice(b"\x01\0\0\0kafka@broker"), Ok(()));
+        assert!(check_choice(b"\x02\0\0\0").is_err() && check_choice(b"\x01").is_err());
     }
 }

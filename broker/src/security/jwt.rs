@@ -3,127 +3,17 @@
 //! Only signatures by private keys count. A token says how it is signed, and is believed as far as the key that it names is
 //! of that kind: neither `none` nor a public key taken for a shared secret gets anybody in.
 
-use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384,
-    RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512,
-    RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
-};
+mod keys;
+mod object;
+
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use crate::config::sasl::OauthBearer;
-
-const BY_RSA: &[(&str, &RsaParameters)] = &[
-    ("RS256", &RSA_PKCS1_2048_8192_SHA256),
-    ("RS384", &RSA_PKCS1_2048_8192_SHA384),
-    ("RS512", &RSA_PKCS1_2048_8192_SHA512),
-    ("PS256", &RSA_PSS_2048_8192_SHA256),
-    ("PS384", &RSA_PSS_2048_8192_SHA384),
-    ("PS512", &RSA_PSS_2048_8192_SHA512),
-];
-/// Each with its curve.
-const BY_CURVE: &[(&str, &str, &dyn VerificationAlgorithm)] =
-    &[("ES256", "P-256", &ECDSA_P256_SHA256_FIXED), ("ES384", "P-384", &ECDSA_P384_SHA384_FIXED)];
-
-/// The keys with which an identity provider signs.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Jwks(Vec<Jwk>);
-
-#[derive(Clone, Debug, PartialEq)]
-struct Jwk {
-    id: Option<String>,
-    algorithm: Option<String>,
-    public: Public,
-}
-
-#[derive(Clone, Debug, PartialEq)]
-enum Public {
-    Rsa { n: Vec<u8>, e: Vec<u8> },
-    Curve { curve: String, point: Vec<u8> },
-}
-
-/// More keys than this are no identity provider's.
-const KEYS_MAX: usize = 1000;
-
-impl Jwks {
-    /// Keys of other kinds, or for other uses, are passed over.
-    pub(crate) fn parse(text: &[u8]) -> Result<Self, String> {
-        let set: Value = serde_json::from_slice(text).map_err(|error| error.to_string())?;
-        let keys = set.get("keys").and_then(Value::as_array).ok_or("there are no `keys`")?;
-        let keys: Vec<_> = keys.iter().take(KEYS_MAX).filter_map(Jwk::of).collect();
-        if keys.is_empty() { Err("no key is one that signs tokens".to_owned()) } else { Ok(Self(keys)) }
-    }
-
-    /// The claims of a token that one of these keys has signed.
-    fn verified(&self, token: &str) -> Result<Map<String, Value>, Unfit> {
-        let (signed, signature) = token.rsplit_once('.').ok_or(Unfit::Malformed)?;
-        let (header, claims) = signed.split_once('.').ok_or(Unfit::Malformed)?;
-        let header = object(header)?;
-        let said = |name: &str| header.get(name).and_then(Value::as_str);
-        let algorithm = said("alg").ok_or(Unfit::Malformed)?;
-        // What has to be understood and is not.
-        if header.contains_key("crit") {
-            return Err(Unfit::Malformed);
-        }
-        let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| Unfit::Malformed)?;
-        let is_named = |key: &&Jwk| said("kid").is_none_or(|id| key.id.as_deref() == Some(id));
-        let mut named = self.0.iter().filter(is_named).peekable();
-        if named.peek().is_none() {
-            return Err(Unfit::UnknownKey);
-        }
-        if !named.any(|key| key.has_signed(algorithm, signed.as_bytes(), &signature)) {
-            return Err(Unfit::Signature);
-        }
-        object(claims)
-    }
-}
-
-fn object(part: &str) -> Result<Map<String, Value>, Unfit> {
-    let bytes = URL_SAFE_NO_PAD.decode(part).map_err(|_| Unfit::Malformed)?;
-    serde_json::from_slice(&bytes).map_err(|_| Unfit::Malformed)
-}
-
-impl Jwk {
-    fn of(key: &Value) -> Option<Self> {
-        let said = |name: &str| key.get(name).and_then(Value::as_str);
-        let bytes = |name: &str| URL_SAFE_NO_PAD.decode(said(name)?).ok();
-        if said("use").is_some_and(|it| it != "sig") {
-            return None;
-        }
-        let public = match said("kty")? {
-            "RSA" => Public::Rsa { n: bytes("n")?, e: bytes("e")? },
-            "EC" => {
-                let point = [vec![UNCOMPRESSED], bytes("x")?, bytes("y")?].concat();
-                Public::Curve { curve: said("crv")?.to_owned(), point }
-            }
-            _ => return None,
-        };
-        Some(Self { id: said("kid").map(str::to_owned), algorithm: said("alg").map(str::to_owned), public })
-    }
-
-    fn has_signed(&self, algorithm: &str, signed: &[u8], signature: &[u8]) -> bool {
-        if self.algorithm.as_ref().is_some_and(|own| own != algorithm) {
-            return false;
-        }
-        match &self.public {
-            Public::Rsa { n, e } => {
-                let known = BY_RSA.iter().find(|(name, _)| *name == algorithm);
-                let key = RsaPublicKeyComponents { n, e };
-                known.is_some_and(|(_, parameters)| key.verify(parameters, signed, signature).is_ok())
-            }
-            Public::Curve { curve, point } => {
-                let known = BY_CURVE.iter().find(|(name, its, _)| *name == algorithm && its == curve);
-                known.is_some_and(|(_, _, how)| {
-                    UnparsedPublicKey::new(*how, point).verify(signed, signature).is_ok()
-                })
-            }
-        }
-    }
-}
-
-/// How a point of a curve begins whose two parts follow.
-const UNCOMPRESSED: u8 = 4;
+pub(crate) use keys::Jwks;
+use keys::Selector;
+use object::{Object, WrongType};
 
 /// Whom a token speaks for, and until when.
 #[derive(Debug, PartialEq)]
@@ -137,8 +27,20 @@ pub(crate) struct Bearer {
 pub(crate) enum Unfit {
     #[error("it is malformed")]
     Malformed,
+    #[error("its claim or header `{0}` has an invalid type or value")]
+    Invalid(&'static str),
+    #[error(
+        "its algorithm is none of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512 and EdDSA"
+    )]
+    Algorithm,
+    #[error("the identity provider's keys could not be loaded")]
+    NoKeys,
     #[error("nobody knows the key that it names")]
     UnknownKey,
+    #[error("the key that it names cannot be used: {0}")]
+    UnusableKey(&'static str),
+    #[error("the key that it names is for another algorithm")]
+    OtherAlgorithm,
     #[error("its signature does not fit")]
     Signature,
     #[error("it has expired, or does not say when it will")]
@@ -153,30 +55,81 @@ pub(crate) enum Unfit {
     Nobody,
 }
 
-pub(crate) fn judge(token: &str, keys: &Jwks, rules: &OauthBearer, now_ms: i64) -> Result<Bearer, Unfit> {
-    let claims = keys.verified(token)?;
-    let ms = |name: &str| claims.get(name).and_then(Value::as_f64).map(|seconds| (seconds * 1000.0) as i64);
-    let until_ms = ms("exp").filter(|until_ms| now_ms - rules.clock_skew_ms < *until_ms);
-    let until_ms = until_ms.ok_or(Unfit::Expired)?;
-    let latest_ms = now_ms.saturating_add(rules.clock_skew_ms);
-    if ms("iat").is_none_or(|issued_ms| issued_ms > latest_ms) || ms("nbf").is_some_and(|it| it > latest_ms) {
-        return Err(Unfit::Early);
+impl From<WrongType> for Unfit {
+    fn from(WrongType(member): WrongType) -> Self {
+        Self::Invalid(member)
     }
-    if claims.get("iss").and_then(Value::as_str) != Some(&rules.issuer) {
+}
+
+pub(crate) fn judge(token: &str, keys: &Jwks, rules: &OauthBearer, now_ms: i64) -> Result<Bearer, Unfit> {
+    let claims = verified_claims(token, keys)?;
+    let until_ms = expiry_ms(&claims, rules.clock_skew_ms, now_ms)?;
+    if claims.text("iss")? != Some(&rules.issuer) && !rules.allows_any_issuer {
         return Err(Unfit::Issuer);
     }
-    let is_for_us = |one: &Value| one.as_str().is_some_and(|one| rules.audience.iter().any(|it| it == one));
-    let is_meant = match claims.get("aud") {
-        Some(Value::Array(all)) => all.iter().any(is_for_us),
-        Some(one) => is_for_us(one),
-        None => false,
-    };
     // None: anybody's, and somebody said so.
-    if !rules.audience.is_empty() && !is_meant {
+    if !rules.audience.is_empty()
+        && !audience(&claims)?.iter().any(|it| rules.audience.iter().any(|own| own == it))
+    {
         return Err(Unfit::Audience);
     }
-    let user = claims.get(&rules.user_claim).and_then(Value::as_str).map(str::trim).unwrap_or_default();
+    // RFC 7519, 4.1: these are strings, whether or not they are used.
+    claims.text("sub")?;
+    claims.text("jti")?;
+    let user = claims.get(&rules.user_claim).and_then(Value::as_str).unwrap_or_default();
+    // Kafka: Java trims only ASCII. `admin` followed by a no-break space is another user than `admin`.
+    let user = user.trim_matches(|char| char <= ' ');
     if user.is_empty() { Err(Unfit::Nobody) } else { Ok(Bearer { user: user.to_owned(), until_ms }) }
+}
+
+/// The claims of a token that one of the keys has signed (RFC 7515, 5.2).
+fn verified_claims(token: &str, keys: &Jwks) -> Result<Object, Unfit> {
+    let (signed, signature) = token.rsplit_once('.').ok_or(Unfit::Malformed)?;
+    let (header, claims) = signed.split_once('.').ok_or(Unfit::Malformed)?;
+    let header = decode(header)?;
+    // No extension is implemented, nor are unencoded payloads (RFC 7797) or nested tokens.
+    if header.list("crit")?.is_some_and(|extensions| !extensions.is_empty()) {
+        return Err(Unfit::Invalid("crit"));
+    }
+    if header.get("b64").is_some_and(|is_encoded| is_encoded.as_bool() != Some(true)) {
+        return Err(Unfit::Invalid("b64"));
+    }
+    let is_nested = |kind: &str| ["jwt", "application/jwt"].iter().any(|it| it.eq_ignore_ascii_case(kind));
+    if header.text("cty")?.is_some_and(is_nested) {
+        return Err(Unfit::Invalid("cty"));
+    }
+    let algorithm = header.text("alg")?.ok_or(Unfit::Malformed)?;
+    let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| Unfit::Malformed)?;
+    keys.verify(&Selector::of(&header)?, algorithm, signed.as_bytes(), &signature)?;
+    decode(claims)
+}
+
+fn decode(part: &str) -> Result<Object, Unfit> {
+    let bytes = URL_SAFE_NO_PAD.decode(part).map_err(|_| Unfit::Malformed)?;
+    serde_json::from_slice(&bytes).map_err(|_| Unfit::Malformed)
+}
+
+/// When the token expires, if it is valid now.
+fn expiry_ms(claims: &Object, skew_ms: i64, now_ms: i64) -> Result<i64, Unfit> {
+    let until_ms = claims.time_ms("exp")?.filter(|until_ms| now_ms.saturating_sub(skew_ms) < *until_ms);
+    let until_ms = until_ms.ok_or(Unfit::Expired)?;
+    // Kafka: `iat` is required, but not compared with the clock.
+    if !(0..=until_ms).contains(&claims.time_ms("iat")?.ok_or(Unfit::Early)?) {
+        return Err(Unfit::Invalid("iat"));
+    }
+    let latest_ms = now_ms.saturating_add(skew_ms).min(until_ms);
+    if claims.time_ms("nbf")?.is_some_and(|from_ms| from_ms > latest_ms) {
+        return Err(Unfit::Early);
+    }
+    Ok(until_ms)
+}
+
+fn audience(claims: &Object) -> Result<Vec<&str>, Unfit> {
+    let all = match claims.get("aud") {
+        Some(Value::Array(all)) => all.iter().filter(|one| !one.is_null()).collect(),
+        one => Vec::from_iter(one),
+    };
+    all.into_iter().map(|one| one.as_str().ok_or(Unfit::Invalid("aud"))).collect()
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ const REFUSED: &str = "{\"status\":\"invalid_token\"}";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Server {
-    is_refused: bool,
+    pub(super) is_refused: bool,
 }
 
 pub(super) fn response(token: &str) -> Vec<u8> {
@@ -26,7 +26,7 @@ impl Server {
         let (authorize, token) = parse(text).ok_or_else(Refused::plainly)?;
         let rules = known.sasl.oauthbearer.as_ref().ok_or_else(Refused::plainly)?;
         // Without keys nobody comes in.
-        let judged = known.jwks.ok_or(Unfit::UnknownKey);
+        let judged = known.jwks.ok_or(Unfit::NoKeys);
         let bearer = match judged.and_then(|keys| jwt::judge(token, keys, rules, known.now_ms)) {
             Ok(bearer) => bearer,
             Err(why) => {
@@ -36,11 +36,13 @@ impl Server {
             }
         };
         if !authorize.is_empty() && authorize != bearer.user {
-            return Err(Refused::because(format!(
+            let message = format!(
                 "Authentication failed: Client requested an authorization id ({authorize}) that is different from the token's \
                  principal name ({})",
                 bearer.user
-            )));
+            );
+            let cause = format!("the authorization id differs from the token's user {}", bearer.user);
+            return Err(Refused { message: Some(message), cause: Some(cause) });
         }
         Ok(Step::Done(
             Vec::new(),

@@ -30,7 +30,10 @@ pub(super) fn judge(response: &[u8], users: &Users) -> Result<Shown, Refused> {
     let [said, kept] = [password, known.unwrap_or_default()].map(|it| digest(&SHA256, it.as_bytes()));
     let is_same = bool::from(said.as_ref().ct_eq(kept.as_ref()));
     if !is_same || known.is_none() {
-        return Err(Refused::because("Authentication failed: Invalid username or password"));
+        // An unknown name is not logged: it may be a password in the wrong field.
+        let cause = known.map_or("no such user".to_owned(), |_| format!("wrong password for {user}"));
+        let message = "Authentication failed: Invalid username or password".to_owned();
+        return Err(Refused { message: Some(message), cause: Some(cause) });
     }
     if !authorize.is_empty() && authorize != user {
         return Err(Refused::because(OTHER_AUTHORIZATION));

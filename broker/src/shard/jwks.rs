@@ -11,6 +11,7 @@ use reactor::host;
 use super::connections::Caller;
 use super::{Shard, here};
 use crate::config::sasl::OauthBearer;
+use crate::log_limit::LogLimit;
 use crate::promise::aside;
 use crate::security::jwt::Jwks;
 use crate::transport::web;
@@ -21,6 +22,7 @@ pub(crate) struct JwksOfListeners {
     known: RefCell<BTreeMap<String, Arc<Jwks>>>,
     /// Core 0: when each is fetched next, and how long it then waits if that fails.
     due: RefCell<BTreeMap<String, Due>>,
+    failure_logs: RefCell<BTreeMap<String, LogLimit>>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -54,21 +56,35 @@ impl Shard {
             if host().now_ns() < due.at_ns {
                 continue;
             }
-            let (url, patience) = (rules.jwks_url.clone(), PATIENCE);
-            let fetched = aside(move || web::read(&url, patience).and_then(|text| Jwks::parse(&text))).await;
-            let next = due.after(fetched.is_ok(), rules, host().now_ns());
-            self.jwks.due.borrow_mut().insert(listener.clone(), next);
-            match fetched {
-                Ok(jwks) => self.use_jwks(listener, Arc::new(jwks)).await,
-                Err(error) => {
-                    tracing::error!(
-                        listener,
-                        error,
-                        "no keys of the identity provider: old ones stay, if there are any"
-                    );
+            let fetched = self.fetch_jwks(listener, rules).await;
+            let now_ns = host().now_ns();
+            self.jwks.due.borrow_mut().insert(listener.clone(), due.after(fetched.is_ok(), rules, now_ns));
+            let Err(error) = fetched else {
+                if self.jwks.failure_logs.borrow_mut().remove(listener).is_some() {
+                    tracing::info!(listener, "loaded the identity provider's keys");
                 }
+                continue;
+            };
+            self.metrics.logins.jwks_failures.add(1);
+            let admitted =
+                self.jwks.failure_logs.borrow_mut().entry(listener.clone()).or_default().admit(now_ns);
+            if let Some(suppressed) = admitted {
+                tracing::error!(
+                    listener,
+                    error,
+                    suppressed,
+                    "failed to load the identity provider's keys; retrying"
+                );
             }
         }
+    }
+
+    /// Earlier keys stay in use only if no key set can be fetched. An empty one revokes them.
+    async fn fetch_jwks(self: &Rc<Self>, listener: &str, rules: &OauthBearer) -> Result<(), String> {
+        let (url, https) = (rules.jwks_url.clone(), rules.https.clone());
+        let jwks = Arc::new(aside(move || Jwks::parse(&web::read(&url, &https, PATIENCE)?)).await?);
+        self.use_jwks(listener, jwks.clone()).await;
+        jwks.check_usable()
     }
 
     async fn use_jwks(self: &Rc<Self>, listener: &str, jwks: Arc<Jwks>) {
@@ -86,9 +102,9 @@ impl Due {
         let longer_ms = (self.pause_ms * 2).clamp(rules.retry_ms, rules.retry_max_ms.max(rules.retry_ms));
         let (wait_ms, pause_ms) = if has_worked { (rules.refresh_ms, 0) } else { (longer_ms, longer_ms) };
         Self {
-            at_ns: now_ns + wait_ms * 1_000_000,
+            at_ns: now_ns.saturating_add(wait_ms.saturating_mul(1_000_000)),
             pause_ms,
-            earliest_ns: now_ns + rules.retry_max_ms * 1_000_000,
+            earliest_ns: now_ns.saturating_add(rules.retry_max_ms.saturating_mul(1_000_000)),
         }
     }
 }

@@ -7,17 +7,21 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster::access::Principal;
+use protocol::api_key::ApiKey;
 use reactor::host;
 use storage::disk::LocalFuture;
 
 use super::Shard;
 use super::connections::{Caller, Identity};
-use crate::config::sasl::Sasl;
+use crate::config::sasl::{Mechanism, Sasl};
 use crate::promise::aside;
 use crate::security::exchange::{Known, Refused, Shown, Step};
 use crate::security::jwt::Unfit;
 use crate::security::login::{Attempt, Login};
 use crate::security::nonce;
+
+/// A cause may quote a client, whose messages can be large.
+const CAUSE_CHARS_MAX: usize = 300;
 
 /// What a client hears of one message of its login.
 pub(crate) struct Answer {
@@ -38,6 +42,25 @@ impl Shard {
     /// What the caller's listener asks of those who log in.
     pub(crate) fn sasl(&self, caller: &Caller) -> Option<&Sasl> {
         self.config.sasl.get(&*caller.listener)
+    }
+
+    /// Whether the state of the connection's login allows this request. If not, the login has failed.
+    pub(crate) fn admits_request(&self, caller: &Caller, key: ApiKey) -> bool {
+        let login = &mut caller.identity.borrow_mut().login;
+        let cause = match login {
+            Login::NotAsked => return true,
+            // Already reported.
+            Login::Failed => return false,
+            Login::Done(_) => "the session expired without re-authentication",
+            Login::Expected { .. } | Login::UnderWay(_) => {
+                "request before login; check the client's `security.protocol`"
+            }
+        };
+        let is_admitted = login.admits(key, || host().now_ns());
+        if !is_admitted {
+            self.report_refused_login(caller, None, cause);
+        }
+        is_admitted
     }
 
     /// How large the next frame of a connection may be.
@@ -81,35 +104,45 @@ impl Shard {
         step: Result<Step, Refused>,
     ) -> Result<Answer, String> {
         let mut identity = caller.identity.borrow_mut();
-        let outcome = match step {
+        let mechanism = attempt.mechanism;
+        let refused = match step {
             Ok(Step::GoesOn(message)) => {
                 identity.login = Login::UnderWay(attempt);
                 return Ok(Answer { message, lasts_ms: 0 });
             }
-            Ok(Step::Done(message, shown)) => {
-                let lasts_ms = self.let_in(caller, &mut identity, &attempt, shown);
-                lasts_ms.map(|lasts_ms| Answer { message, lasts_ms })
-            }
-            Err(refused) => Err(refused.message.unwrap_or_else(|| invalid_credentials(&attempt))),
+            Ok(Step::Done(message, shown)) => match self.let_in(caller, &mut identity, &attempt, shown) {
+                Ok(lasts_ms) => {
+                    let (mechanism, user) = (mechanism.name(), &identity.principal);
+                    tracing::debug!(peer = %caller.peer, listener = %caller.listener, mechanism, %user, "logged in");
+                    return Ok(Answer { message, lasts_ms });
+                }
+                Err(message) => Refused::because(message),
+            },
+            Err(refused) => refused,
         };
-        let mechanism = attempt.mechanism.name();
-        match &outcome {
-            Ok(_) => {
-                tracing::debug!(peer = %caller.peer, listener = %caller.listener, mechanism, user = %identity.principal, "logged in");
-            }
-            Err(why) => {
-                tracing::info!(peer = %caller.peer, listener = %caller.listener, mechanism, why, "login refused");
-            }
+        if !attempt.exchange.has_refused_token() {
+            let cause = refused.cause.as_deref().or(refused.message.as_deref());
+            self.report_refused_login(caller, Some(mechanism), cause.unwrap_or("malformed SASL message"));
         }
-        outcome
+        Err(refused.message.unwrap_or_else(|| invalid_credentials(&attempt)))
+    }
+
+    /// Counts a refused login, and logs it within a rate limit.
+    pub(crate) fn report_refused_login(&self, caller: &Caller, mechanism: Option<Mechanism>, cause: &str) {
+        let why: String = cause.chars().take(CAUSE_CHARS_MAX).collect();
+        if let Some(suppressed) = self.metrics.logins.count_refusal(caller.peer.ip(), &why, host().now_ns()) {
+            let (peer, listener, mechanism) = (caller.peer, &caller.listener, mechanism.map(Mechanism::name));
+            tracing::info!(%peer, %listener, mechanism, why, suppressed, "login refused");
+        }
     }
 
     fn step(&self, caller: &Caller, attempt: &mut Attempt, message: &[u8]) -> Result<Step, Refused> {
         let nonce = nonce(&*host());
         let jwks = self.jwks_of(caller);
         let unfit = |why| {
-            tracing::info!(peer = %caller.peer, listener = %caller.listener, %why, "token refused");
-            if why == Unfit::UnknownKey {
+            self.report_refused_login(caller, Some(Mechanism::OauthBearer), &format!("invalid token: {why}"));
+            // A token without a key id, or a new key under an old id, shows up as a wrong signature.
+            if matches!(why, Unfit::NoKeys | Unfit::UnknownKey | Unfit::Signature) {
                 Self::want_jwks(caller.listener.clone());
             }
         };

@@ -1,53 +1,74 @@
 //! What settings name by a URL: a file, or something small on a web server. It blocks.
 #![allow(clippy::disallowed_methods, reason = "runs on a helper thread")]
 
-use std::sync::Arc;
+mod connector;
+
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ureq::http::Response;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{ConnectProxyConnector, Connector, TcpConnector};
 use ureq::{Agent, Body};
 
-use super::sides::good_ciphers;
+use super::settings::SslSettings;
+use connector::TlsConnector;
 
 const BYTES_MAX: u64 = 1 << 20;
 
-/// Of `file:`, `http:` and `https:`. Web servers have to be known to the system's trust store.
-pub(crate) fn read(url: &str, patience: Duration) -> Result<Vec<u8>, String> {
+/// Of `file:`, `http:` and `https:`. If `https` names no trust store, the system's is used.
+pub(crate) fn read(url: &str, https: &SslSettings, patience: Duration) -> Result<Vec<u8>, String> {
     if let Some(path) = url.strip_prefix("file:") {
         // With a host between two slashes, which is nobody.
         let path = path.strip_prefix("//").unwrap_or(path);
         return std::fs::read(path).map_err(|error| format!("cannot read {path}: {error}"));
     }
-    let answer = agent(patience).get(url).call();
+    let answer = agent(url, https, patience).get(url).call();
     body(url, answer)
 }
 
 /// Sends a form as a client that has a name and a password.
 pub(crate) fn post_form(
     url: &str,
+    https: &SslSettings,
     (name, password): (&str, &str),
     form: &[(&str, String)],
     patience: Duration,
 ) -> Result<Vec<u8>, String> {
     let credentials = format!("Basic {}", STANDARD.encode(format!("{name}:{password}")));
     let form = form.iter().map(|(name, value)| (*name, value.as_str()));
-    body(url, agent(patience).post(url).header("Authorization", credentials).send_form(form))
+    body(url, agent(url, https, patience).post(url).header("Authorization", credentials).send_form(form))
 }
 
-fn agent(patience: Duration) -> Agent {
-    let trusted = rustls_native_certs::load_native_certs().certs;
-    let trusted = trusted.iter().map(|it| Certificate::from_der(it).to_owned()).collect();
-    let tls = TlsConfig::builder()
-        .root_certs(RootCerts::Specific(Arc::new(trusted)))
-        .unversioned_rustls_crypto_provider(Arc::new(good_ciphers()))
-        .build();
-    Agent::config_builder().timeout_global(Some(patience)).tls_config(tls).build().into()
+fn agent(url: &str, https: &SslSettings, patience: Duration) -> Agent {
+    // A redirect must not lead from HTTPS to HTTP, where anybody on the path could substitute keys.
+    let is_https = url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"));
+    let config = Agent::config_builder().timeout_global(Some(patience)).https_only(is_https).build();
+    let tcp = ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default());
+    Agent::with_parts(config, tcp.chain(TlsConnector(https.clone())), DefaultResolver::default())
 }
 
 fn body(url: &str, answer: Result<Response<Body>, ureq::Error>) -> Result<Vec<u8>, String> {
-    let said = |error: ureq::Error| format!("cannot read {url}: {error}");
+    let said = |error: ureq::Error| {
+        let shown = without_secrets(url);
+        match error {
+            // These two quote a URL.
+            ureq::Error::RequireHttpsOnly(_) => format!("cannot read {shown}: it redirects to plain HTTP"),
+            ureq::Error::BadUri(_) => format!("cannot read {shown}: invalid URL"),
+            error => format!("cannot read {shown}: {error}"),
+        }
+    };
     answer.map_err(said)?.body_mut().with_config().limit(BYTES_MAX).read_to_vec().map_err(said)
 }
+
+/// The URL without user, password and query, for messages.
+pub(crate) fn without_secrets(url: &str) -> String {
+    let url = url.split_once('?').map_or(url, |(before, _)| before);
+    let (scheme, rest) = url.split_at(url.find("//").map_or(0, |at| at + 2));
+    let authority = rest.split('/').next().unwrap_or_default();
+    format!("{scheme}{}", &rest[authority.rfind('@').map_or(0, |at| at + 1)..])
+}
+
+#[cfg(test)]
+mod tests;

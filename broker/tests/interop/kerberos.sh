@@ -64,6 +64,14 @@ by_java() {
   WAY=GSSAPI SECURITY=SASL_PLAINTEXT MECHANISM=GSSAPI LOGIN_NAME=alice KEYTAB=$scratch/alice.keytab \
     timeout 90 java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$("$here/kafka.sh" classes Interop)" Interop "localhost:$asking"
 }
+# The same key from a JAAS file, and a krb5.conf by whose default realm alice is a stranger.
+broker_of_another_realm() {
+  sed 's/default_realm = .*/default_realm = OTHER.TEST/' "$scratch/krb5.conf" > "$scratch/other.conf"
+  echo "KafkaServer { com.sun.security.auth.module.Krb5LoginModule required keyTab=\"$scratch/kafka-localhost.keytab\" principal=\"kafka/localhost@MILL.TEST\"; };" > "$scratch/jaas.conf"
+  KAFKA_OPTS="-Djava.security.auth.login.config=$scratch/jaas.conf -Djava.security.krb5.conf=$scratch/other.conf" \
+    "$here/broker.sh" start "$scratch/other" "$plain" "listeners=PLAINTEXT://127.0.0.1:$plain,SASL_PLAINTEXT://localhost:$asking"
+}
+of_another_realm() { ! with_a_ticket && grep -q 'login refused.*alice@MILL.TEST.*default realm is OTHER.TEST' "$scratch/other/server.log"; }
 known() { grep -q 'logged in.*GSSAPI.*User:alice' "$scratch/broker/server.log"; }
 
 check "a centre has keys for all" centre
@@ -76,4 +84,9 @@ check "who has a ticket is in" with_a_ticket
 check "the broker knows who that is" known
 check "Java's client writes and reads" by_java
 check "who has none is out" without
+plain=$("$here/free_port.sh")
+asking=$("$here/free_port.sh")
+pid=$(broker_of_another_realm) || exit 1
+pids+=("$pid")
+check "the default realm is that of the krb5.conf in KAFKA_OPTS" of_another_realm
 exit $((failed > 0))

@@ -51,6 +51,11 @@ impl KerberosNames {
 
     /// The user whom a principal stands for.
     pub fn user(&self, principal: &str) -> Result<String, String> {
+        self.user_with_default_realm(principal, &self.realm)
+    }
+
+    /// As [`Self::user`], with another realm for the rule `DEFAULT`.
+    pub fn user_with_default_realm(&self, principal: &str, default_realm: &str) -> Result<String, String> {
         let Some((name, realm)) = principal.split_once('@') else { return Ok(principal.to_owned()) };
         // `$0` is the realm.
         let parts: Vec<&str> = std::iter::once(realm).chain(name.split('/')).collect();
@@ -59,7 +64,7 @@ impl KerberosNames {
             return Err(format!("{principal} is neither NAME@REALM nor NAME/HOST@REALM"));
         }
         let user = self.rules.iter().find_map(|rule| match rule {
-            Rule::Default => (realm == self.realm).then(|| Ok(parts[1].to_owned())),
+            Rule::Default => (realm == default_realm).then(|| Ok(parts[1].to_owned())),
             Rule::Shaped(rule) => rule.apply(&parts).transpose(),
         });
         match user {
@@ -68,7 +73,7 @@ impl KerberosNames {
             }
             Some(Ok(user)) => Ok(user),
             Some(Err(limit)) => Err(format!("a rule failed on {principal}: {limit}")),
-            None => Err(format!("no rule fits {principal} (the default realm is {})", self.realm)),
+            None => Err(format!("no rule fits {principal} (the default realm is {default_realm})")),
         }
     }
 }
@@ -144,6 +149,8 @@ mod tests {
         assert_eq!(default.user("alice@HERE").as_deref(), Ok("alice"));
         assert_eq!(default.user("kafka/broker@HERE").as_deref(), Ok("kafka"));
         assert!(default.user("alice@THERE").is_err());
+        assert_eq!(default.user_with_default_realm("alice@THERE", "THERE").as_deref(), Ok("alice"));
+        assert!(default.user_with_default_realm("alice@HERE", "THERE").is_err());
         let mapped = names(&["RULE:[1:$1@$0](.*@THERE)s/@.*//", "RULE:[2:$1.$2]s/o/0/g/U", "DEFAULT"]);
         assert_eq!(mapped.user("Bob@THERE").as_deref(), Ok("Bob"));
         assert_eq!(mapped.user("foo/too@HERE").as_deref(), Ok("F00.T00"));

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::config::jaas::JaasEntry;
+use crate::config::java_options::JavaOptions;
+use crate::config::sasl::{Mechanism, client_entry};
+use crate::transport::settings::SslSettings;
 use crate::transport::web;
 
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";
@@ -13,11 +15,12 @@ const PATIENCE: Duration = Duration::from_secs(10);
 pub(super) fn token(said: &BTreeMap<String, String>) -> Result<String, String> {
     let url = said.get(URL).ok_or_else(|| format!("`{URL}` does not say where there is a token"))?;
     if url.starts_with("file:") {
-        let token = web::read(url, PATIENCE)?;
+        let token = web::read(url, &SslSettings::default(), PATIENCE)?;
         return String::from_utf8(token).map_err(|_| format!("`{URL}`: no token is there"));
     }
-    let entry =
-        said.get("sasl.jaas.config").map(|text| JaasEntry::parse(text)).transpose()?.unwrap_or_default();
+    let java = JavaOptions::of_process();
+    let setting = said.get("sasl.jaas.config").map(String::as_str);
+    let entry = client_entry(Mechanism::OauthBearer, setting, &java)?.unwrap_or_default();
     // Kafka: new names, and those in the login module's options that they replace.
     let find = |name: &str, old: &str| {
         let new = said.get(&format!("sasl.oauthbearer.{name}")).map(String::as_str);
@@ -30,7 +33,8 @@ pub(super) fn token(said: &BTreeMap<String, String>) -> Result<String, String> {
     let secret = needed("client.credentials.client.secret", "clientSecret")?;
     let mut form = vec![("grant_type", "client_credentials".to_owned())];
     form.extend(find("scope", "scope").map(|scope| ("scope", scope)));
-    let answer = web::post_form(url, (&id, &secret), &form, PATIENCE)?;
+    let answer = web::post_form(url, &entry.https_settings(&java)?, (&id, &secret), &form, PATIENCE)?;
+    let url = web::without_secrets(url);
     let answer: serde_json::Value =
         serde_json::from_slice(&answer).map_err(|error| format!("{url}: {error}"))?;
     let token = answer.get("access_token").and_then(serde_json::Value::as_str);

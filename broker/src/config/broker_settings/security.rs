@@ -108,7 +108,7 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "Plug-in that gets tokens."),
     row("sasl.oauthbearer.allow.unverified.audience", Boolean, Text("false"), Any, Medium, ReadOnly, Honoured,
         "Whether a token is taken though nobody says for whom it has to be."),
-    row("sasl.oauthbearer.allow.unverified.issuer", Boolean, Text("false"), Any, Medium, ReadOnly, NotYet,
+    row("sasl.oauthbearer.allow.unverified.issuer", Boolean, Text("false"), Any, Medium, ReadOnly, Honoured,
         "Whether a token is taken though nobody says who has to have issued it."),
     row("sasl.oauthbearer.jwt.validator.class", Class, Text("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator"), Any, Medium, ReadOnly, NotYet,
         "Plug-in that checks tokens."),

@@ -40,6 +40,11 @@ type Explain = unsafe extern "C" fn(*mut u32, u32, c_int, *const c_void, *mut u3
 type ReleaseBuffer = unsafe extern "C" fn(*mut u32, *mut Buffer) -> u32;
 type Release = unsafe extern "C" fn(*mut u32, *mut *mut c_void) -> u32;
 type Delete = unsafe extern "C" fn(*mut u32, *mut *mut c_void, *mut Buffer) -> u32;
+/// Declared in `krb5.h`. The first two return zero for success.
+type InitKerberos = unsafe extern "C" fn(*mut *mut c_void) -> i32;
+type GetRealm = unsafe extern "C" fn(*mut c_void, *mut *mut c_char) -> i32;
+type FreeRealm = unsafe extern "C" fn(*mut c_void, *mut c_char);
+type FreeKerberos = unsafe extern "C" fn(*mut c_void);
 
 #[repr(C)]
 struct Buffer {
@@ -78,6 +83,10 @@ struct Library {
     release_name: Release,
     release_credential: Release,
     delete: Delete,
+    init_kerberos: InitKerberos,
+    get_realm: GetRealm,
+    free_realm: FreeRealm,
+    free_kerberos: FreeKerberos,
 }
 
 const FILE: &CStr = c"libgssapi_krb5.so.2";
@@ -89,6 +98,12 @@ const GOES_ON: u32 = 1;
 const OF_MECHANISM: c_int = 2;
 /// 1.2.840.113554.1.2.2.1: a name as Kerberos writes it.
 const KERBEROS_NAME: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x02, 0x01];
+
+/// The library takes the path of its configuration only from the environment.
+pub(super) fn select_configuration(path: &str) {
+    // SAFETY: this runs first in `main`, so no other thread can read the environment.
+    unsafe { std::env::set_var("KRB5_CONFIG", path) };
+}
 
 impl Library {
     #[allow(clippy::missing_transmute_annotations, reason = "the fields have the types, and they stand once")]
@@ -108,7 +123,7 @@ impl Library {
         /// A function by its name.
         macro_rules! function {
             ($name:expr) => {
-                // SAFETY: the field has the type with which `gssapi.h` declares the function of that name.
+                // SAFETY: the field has the type with which its header declares the function of that name.
                 unsafe { std::mem::transmute::<*mut c_void, _>(find($name)?) }
             };
         }
@@ -124,6 +139,11 @@ impl Library {
             release_name: function!(c"gss_release_name"),
             release_credential: function!(c"gss_release_cred"),
             delete: function!(c"gss_delete_sec_context"),
+            // From libkrb5, which it depends on.
+            init_kerberos: function!(c"krb5_init_context"),
+            get_realm: function!(c"krb5_get_default_realm"),
+            free_realm: function!(c"krb5_free_default_realm"),
+            free_kerberos: function!(c"krb5_free_context"),
         })
     }
 
@@ -272,6 +292,25 @@ impl Context {
             unsafe { (self.library.release_name)(&mut 0, &mut client) };
         }
         accepted
+    }
+
+    /// `default_realm` of krb5.conf, if it has one.
+    pub(super) fn default_realm(&self) -> Option<String> {
+        let (mut kerberos, mut realm) = (null_mut(), null_mut());
+        // SAFETY: each pointer is used only after the call that fills it has succeeded, and is freed once, after its
+        // last use. The realm ends with zero.
+        unsafe {
+            if (self.library.init_kerberos)(&mut kerberos) != 0 {
+                return None;
+            }
+            let found = ((self.library.get_realm)(kerberos, &mut realm) == 0).then(|| {
+                let name = CStr::from_ptr(realm).to_string_lossy().into_owned();
+                (self.library.free_realm)(kerberos, realm);
+                name
+            });
+            (self.library.free_kerberos)(kerberos);
+            found
+        }
     }
 
     fn name(&self, name: *mut c_void) -> Result<String, String> {

@@ -1,5 +1,13 @@
 //! Tokens that OpenSSL has signed. All are valid from second 1000 to 2000, but for what their names say.
 
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{
+    ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, ECDSA_P521_SHA512_FIXED_SIGNING,
+    EcdsaKeyPair, Ed25519KeyPair, KeyPair,
+};
+use base64::engine::general_purpose::STANDARD;
+use serde_json::json;
+
 use super::*;
 
 const JWKS: &[u8] = include_bytes!("../../../tests/fixtures/jwt/jwks.json");
@@ -34,8 +42,12 @@ fn tokens_are_judged() {
 #[test]
 fn clocks_may_be_off_a_little_and_nobody_can_change_a_token() {
     let good = TOKENS.lines().next().unwrap().split_once('\t').unwrap().1;
-    for (now_s, is_good) in [(969, false), (971, true), (2029, true), (2031, false)] {
+    for (now_s, is_good) in [(900, true), (2029, true), (2031, false)] {
         assert_eq!(judged(good, now_s).is_ok(), is_good, "{now_s}");
+    }
+    let (_, from_1900) = TOKENS.rsplit_once("Early\t").unwrap();
+    for (now_s, is_good) in [(1869, false), (1871, true)] {
+        assert_eq!(judged(from_1900.lines().next().unwrap(), now_s).is_ok(), is_good, "{now_s}");
     }
     for at in 0..good.len() {
         let mut bytes = good.as_bytes().to_vec();
@@ -59,6 +71,70 @@ fn other_keys_are_passed_over() {
         r#"{"keys":[{"kty":"oct","k":"AAAA"}]}"#,
         r#"{"keys":[{"kty":"RSA"}]}"#,
     ] {
-        assert!(Jwks::parse(bad.as_bytes()).is_err(), "{bad}");
+        assert!(Jwks::parse(bad.as_bytes()).and_then(|keys| keys.check_usable()).is_err(), "{bad}");
+    }
+}
+
+/// A new public key as a JWK, and its signature of `signed`.
+fn sign(algorithm: &str, signed: &str) -> (Value, Vec<u8>) {
+    let encode = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
+    let (curve, signing) = match algorithm {
+        "ES256" => ("P-256", &ECDSA_P256_SHA256_FIXED_SIGNING),
+        "ES384" => ("P-384", &ECDSA_P384_SHA384_FIXED_SIGNING),
+        "ES512" => ("P-521", &ECDSA_P521_SHA512_FIXED_SIGNING),
+        _ => {
+            let pair = Ed25519KeyPair::generate().unwrap();
+            let key = json!({"kty": "OKP", "crv": "Ed25519", "x": encode(pair.public_key().as_ref())});
+            return (key, pair.sign(signed.as_bytes()).as_ref().to_vec());
+        }
+    };
+    let pair = EcdsaKeyPair::generate(signing).unwrap();
+    let point = &pair.public_key().as_ref()[1..];
+    let (x, y) = point.split_at(point.len() / 2);
+    let key = json!({"kty": "EC", "crv": curve, "x": encode(x), "y": encode(y)});
+    (key, pair.sign(&SystemRandom::new(), signed.as_bytes()).unwrap().as_ref().to_vec())
+}
+
+/// `base` with the members of `changes`, whose text is kept: it may name a member twice.
+fn changed(mut base: Value, changes: &str) -> String {
+    base.as_object_mut().unwrap().retain(|name, _| !changes.contains(&format!("\"{name}\":")));
+    let texts = [base.to_string(), changes.to_owned()];
+    let members = texts.iter().map(|text| &text[1..text.len() - 1]).filter(|it| !it.is_empty());
+    format!("{{{}}}", members.collect::<Vec<_>>().join(","))
+}
+
+#[test]
+fn keys_headers_and_claims_are_validated_as_in_kafka() {
+    let table = include_str!("../../../tests/fixtures/jwt/kafka_results.tsv");
+    let rules = OauthBearer { issuer: "issuer".to_owned(), ..rules() };
+    let rows: Vec<_> = table.lines().filter(|line| !line.starts_with('#')).collect();
+    assert!(rows.len() > 100, "the table is incomplete");
+    for row in rows {
+        let columns: Vec<_> = row.split('\t').collect();
+        let [algorithm, key, header, claims, .., expected] = columns[..] else { panic!("{row}") };
+        let valid =
+            json!({"iss": "issuer", "aud": "kafka", "sub": "alice", "iat": 1000, "exp": 4_000_000_000u32});
+        let parts = [changed(json!({"alg": algorithm}), header), changed(valid, claims)];
+        let signed = parts.map(|part| URL_SAFE_NO_PAD.encode(part)).join(".");
+        let (public, signature) = sign(algorithm, &signed);
+        let keys = Jwks::parse(format!(r#"{{"keys":[{}]}}"#, changed(public, key)).as_bytes()).unwrap();
+        let token = format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature));
+        let user = judge(&token, &keys, &rules, 1_800_000_000_000).ok().map(|bearer| bearer.user);
+        assert_eq!(user, serde_json::from_str::<Option<String>>(expected).unwrap(), "{row}");
+    }
+}
+
+#[test]
+fn numbers_of_keys_may_have_leading_zeros_and_padding() {
+    let mut set: Value = serde_json::from_slice(JWKS).unwrap();
+    for key in set["keys"].as_array_mut().unwrap() {
+        for name in ["n", "e", "x", "y"] {
+            let Some(number) = key[name].as_str() else { continue };
+            key[name] = STANDARD.encode([vec![0], URL_SAFE_NO_PAD.decode(number).unwrap()].concat()).into();
+        }
+    }
+    let keys = Jwks::parse(set.to_string().as_bytes()).unwrap();
+    for line in TOKENS.lines().filter(|line| line.starts_with("good")) {
+        assert!(judge(line.split_once('\t').unwrap().1, &keys, &rules(), 1_500_000).is_ok(), "{line}");
     }
 }

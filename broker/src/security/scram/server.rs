@@ -86,7 +86,12 @@ impl Server {
         proof.iter_mut().zip(signature.as_ref()).for_each(|(byte, mask)| *byte ^= mask);
         let stored_key = self.hash.digest(&proof);
         let is_proved = bool::from(stored_key.as_ref().ct_eq(&credential.stored_key));
-        let shown = shown.filter(|_| is_proved).ok_or_else(Refused::plainly)?;
+        // An unknown name is not logged: it may be a password in the wrong field.
+        let shown =
+            shown.ok_or_else(|| Refused::privately("no such user or delegation token for this mechanism"))?;
+        if !is_proved {
+            return Err(Refused::privately(format!("wrong password for {}", shown.user)));
+        }
         let signature = self.hash.keyed(&credential.server_key, said.as_bytes());
         Ok(Step::Done(format!("v={}", STANDARD.encode(signature)).into_bytes(), shown))
     }

@@ -51,7 +51,7 @@ fn log_in(hash: Hash, security: &Security, user: &str, password: &str) -> Option
             Some(shown)
         }
         refused => {
-            assert_eq!(refused, Err(Refused::plainly()));
+            assert_eq!(refused.unwrap_err().message, None, "the client does not learn why");
             None
         }
     }

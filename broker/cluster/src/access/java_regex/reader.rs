@@ -1,4 +1,4 @@
-//! The characters of a Java pattern, the flags in force at each, and the escapes that stand for one character.
+//! The characters of a Java pattern, the flags in force, and the escapes that stand for one character.
 
 use super::unsupported;
 

@@ -1,4 +1,4 @@
-//! The replacement text of Java's `Matcher`: `$1` and `${name}` insert a group, a backslash quotes a character.
+//! Java's replacement texts: `$1` and `${name}` insert a group, a backslash quotes a character.
 
 use super::{Groups, JavaRegex};
 

@@ -97,8 +97,8 @@ impl Translator {
             _ => return Ok(atom),
         };
         self.reader.take();
-        // Java leaves a loop after an empty iteration. The engine does the same only in an unbounded loop, and
-        // only when it backtracks, which the look-ahead forces.
+        // Java leaves a loop after an empty iteration. The engine does the same only in an unbounded loop,
+        // and only when it backtracks, which the look-ahead forces.
         if atom.can_be_empty && (min > 1 || max.is_some_and(|max| max > 1)) {
             return Err(unsupported("counted repetition of something that can be empty"));
         }
