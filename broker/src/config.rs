@@ -1,9 +1,9 @@
 //! What the broker was started with: read in layers, checked, and given as values with names.
 //!
-//! Later layers win: defaults, what a single node needs, `--default`, `--dev`, the file, `KAFKA_` variables (in
-//! the container image), `MILLSTREAM_` variables, the command line. Everything
-//! that is wrong is told at once, with its place; only what Apache Kafka's own file says beyond what there is here is passed
-//! over. Nothing here touches the machine: texts come in, values go out.
+//! Later layers win: defaults, what a single node needs, `--default`, `--dev`, the file, `KAFKA_` variables
+//! (in the container image), `MILLSTREAM_` variables, the command line. Everything that is wrong is told at
+//! once, with its place; only what Apache Kafka's own file says beyond what there is here is passed over.
+//! Nothing here touches the machine: texts come in, values go out.
 
 pub(crate) mod access;
 pub(crate) mod broker_settings;
@@ -109,8 +109,6 @@ pub(crate) struct Config {
     pub(crate) transactions: TransactionSettings,
     /// The topic that keeps transactions, as it is created.
     pub(crate) transactions_topic: CreatableTopic,
-    /// transaction.partition.verification.enable
-    pub(crate) verifies_transactions: bool,
     /// At the start; see [`Config::live_now`].
     pub(crate) live: Live,
     pub(crate) connection_limits: connections::ConnectionLimits,
@@ -342,7 +340,6 @@ fn build(layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
         offsets_topic: groups::offsets_topic(&values),
         transactions: transactions::settings(&values),
         transactions_topic: transactions::topic(&values),
-        verifies_transactions: values.boolean("transaction.partition.verification.enable"),
         live: live(&values),
         statics: values.statics(),
         authorizer,

@@ -149,7 +149,7 @@ async fn admit(
         partitions: vec![(OFFSETS_TOPIC.to_owned(), partition.index)],
         client_version: if adds { ClientVersion::RaisesEpoch } else { ClientVersion::KeepsEpoch },
     };
-    let error = match adds || shard.config.verifies_transactions {
+    let error = match adds || shard.live.get().verifies_transactions {
         true => shard.admit_partitions(request, !adds).await[0],
         false => ErrorCode::NONE,
     };

@@ -6,7 +6,7 @@ use super::file::{self, Entry};
 use super::kafka_file::Findings;
 use super::providers::{Elsewhere, Providers};
 use super::restrictions::Restrictions;
-use super::values::{Origin, Problem, Values, Wrong};
+use super::values::{self, Origin, Problem, Values, Wrong};
 use super::variables::{self, Meaning};
 use super::{
     CommandLine, ConfigError, REPLICAS, Sources, broker_settings, kafka_variables, listeners, secrets,
@@ -152,7 +152,7 @@ impl Layers {
     }
 
     fn apply(&mut self, Source { kind, mut entries }: Source) {
-        entries.retain(|entry| self.is_one_value(entry));
+        entries.retain(|entry| self.hides_no_secret(entry));
         match kind {
             Kind::Strict => entries.into_iter().for_each(|entry| self.give(entry)),
             Kind::Kafkas(label) => {
@@ -183,15 +183,11 @@ impl Layers {
         self.problems.extend(given.err().map(|wrong| problem(entry, wrong)));
     }
 
-    /// A value that has swallowed a secret setting would show it in errors and in DescribeConfigs.
-    fn is_one_value(&mut self, entry: &Entry) -> bool {
-        let is_shown = broker_settings::all().any(|row| entry.name.ends_with(row.setting.name))
-            || super::own_settings::find(&entry.name).is_some();
-        let swallowed = secrets::assigned_in(&entry.text);
-        let Some(secret) = swallowed.filter(|_| is_shown && !secrets::is_secret(&entry.name)) else {
-            return true;
-        };
-        let message = format!("the value runs on into `{secret}`: look for a stray backslash or quote");
+    /// A secret inside another setting's value would be shown in errors and in DescribeConfigs.
+    fn hides_no_secret(&mut self, entry: &Entry) -> bool {
+        let is_known = values::names().any(|name| entry.name.ends_with(name));
+        let found = secrets::found_in(&entry.text).filter(|_| is_known && !secrets::is_secret(&entry.name));
+        let Some(message) = found else { return true };
         self.problems.push(Problem { origin: entry.value_at.clone(), message });
         false
     }
@@ -301,7 +297,8 @@ fn flags(command_line: &CommandLine) -> Vec<Entry> {
 fn problem(entry: Entry, wrong: Wrong) -> Problem {
     match wrong {
         Wrong::Name(_) if !secrets::is_name(&entry.name) => {
-            let message = "unknown setting; its name is not shown, as it may be part of a secret".to_owned();
+            let hint = values::did_you_mean(&entry.name.to_lowercase(), values::names());
+            let message = format!("unknown setting (not shown, as it may be part of a secret){hint}");
             Problem { origin: entry.name_at, message }
         }
         Wrong::Name(message) | Wrong::NotYet(message) => Problem { origin: entry.name_at, message },

@@ -117,10 +117,22 @@ impl<'a> Restrictions<'a> {
         if text.trim().is_empty() || is(Values::default().value(name).map(|it| it.to_string())) {
             return None;
         }
-        self.listeners.iter().filter(|it| !it.is_controllers && subject.includes(it.protocol)).find(|it| {
-            let own = self.values.narrowed_to(&it.name).narrowed_to(mechanism.unwrap_or_default());
-            !self.values.is_given_for(&it.name, name) && !is(own.value(name).map(|it| it.to_string()))
-        })
+        self.listeners
+            .iter()
+            .filter(|it| !it.is_controllers && subject.includes(it.protocol))
+            .find(|it| !self.values.is_given_for(&it.name, name) && !is(self.in_force(it, mechanism, name)))
+    }
+
+    fn in_force(&self, listener: &Declared, mechanism: Option<&str>, name: &str) -> Option<String> {
+        // Kafka: a SASL listener asks for certificates only by a setting of its own.
+        if name == CLIENT_AUTH
+            && listener.protocol.wants_login()
+            && !self.values.is_given_for(&listener.name, name)
+        {
+            return None;
+        }
+        let own = self.values.narrowed_to(&listener.name).narrowed_to(mechanism.unwrap_or_default());
+        own.value(name).map(|value| value.to_string())
     }
 
     pub(super) fn check(&self, problems: &mut Vec<Problem>, warnings: &mut Vec<String>) {
@@ -157,7 +169,7 @@ impl<'a> Restrictions<'a> {
             let is_lower = given.value.as_i64() < Some(self.values.long(name));
             Some(("one limit holds for all listeners".to_owned(), is_lower))
         } else if mechanism.is_some() && (!is_of_login || name == MECHANISMS) {
-            let is_in_force = self.values.narrowed_to(listener).value(name).as_ref() == Some(&given.value);
+            let is_in_force = self.in_force(declared, None, name) == Some(given.value.to_string());
             Some(("a SASL mechanism has no such setting".to_owned(), restricts && !is_in_force))
         } else if name.starts_with("ssl.") && !declared.protocol.is_encrypted() {
             let why = match declared.is_http {

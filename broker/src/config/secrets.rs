@@ -20,10 +20,15 @@ pub(super) fn is_secret(name: &str) -> bool {
     names().any(|secret| name.ends_with(secret))
 }
 
-/// The secret setting that is assigned inside a value, if any.
-pub(super) fn assigned_in(text: &str) -> Option<&'static str> {
+/// What is wrong with a value that must not hold a secret, if it does.
+pub(super) fn found_in(text: &str) -> Option<String> {
+    if text.contains("PRIVATE KEY-----") {
+        return Some("the value holds a private key, which belongs in `ssl.keystore.key`".to_owned());
+    }
     let text = text.to_lowercase().replace('_', ".");
-    names().find(|name| text.split(name).skip(1).any(|rest| rest.trim_start().starts_with(['=', ':'])))
+    let is_assigned = |name: &&str| text.split(name).skip(1).any(|rest| rest.trim_start().starts_with('='));
+    let name = names().find(is_assigned)?;
+    Some(format!("the value runs on into `{name}`: look for a stray backslash or quote"))
 }
 
 fn names() -> impl Iterator<Item = &'static str> {

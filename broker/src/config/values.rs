@@ -332,7 +332,7 @@ pub(super) fn nearest(wrong: &str, names: impl Iterator<Item = &'static str>) ->
     nearest.filter(|(distance, _)| *distance <= far).map(|(_, name)| name)
 }
 
-fn did_you_mean(wrong: &str, names: impl Iterator<Item = &'static str>) -> String {
+pub(super) fn did_you_mean(wrong: &str, names: impl Iterator<Item = &'static str>) -> String {
     nearest(wrong, names).map_or_else(String::new, |name| format!("; did you mean `{name}`?"))
 }
 

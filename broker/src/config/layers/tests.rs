@@ -57,6 +57,7 @@ fn text_for(config: &Config, listener: &str, mechanism: &str, name: &str) -> Str
 #[test]
 fn restriction_that_would_not_be_enforced_refuses_the_start_from_every_source() {
     let http = "http_listen=:2";
+    let both = format!("{TLS}{SASL}listener.security.protocol.map=SAFE:SASL_SSL\nssl.client.auth=required");
     let member = "process.roles=broker\nnode.id=1\ncontroller.quorum.voters=2@c:1\n\
                   inter.broker.listener.name=PLAINTEXT";
     let default_builder =
@@ -71,6 +72,7 @@ fn restriction_that_would_not_be_enforced_refuses_the_start_from_every_source() 
         (TLS, "principal.builder.class", "org.apache.kafka.mine.Builder"),
         (&format!("{TLS}{default_builder}"), "listener.name.safe.principal.builder.class", "com.example.Own"),
         (SASL, "listener.name.safe.ssl.client.auth", "required"),
+        (&both, "listener.name.save.ssl.client.auth", "required"),
         (SASL, "listener.name.safe.scram-sha256.connections.max.reauth.ms", "5"),
         (SASL, "listener.name.safe.sasl.server.max.receive.size", "5"),
         ("", "listener.name.plaintext.max.connections.per.ip", "5"),
@@ -265,6 +267,7 @@ fn no_secret_is_in_a_message() {
         load(&provider, &[], &["num.partitions=${file:/secrets:plain}"]),
         load("", &["MILLSTREAM_NUM_PARTITIONS=1 MILLSTREAM_SSL_KEY_PASSWORD=geheim"], &[]),
         load("", &[IMAGE, "KAFKA_SSL_KEY_CREDENTIALS=geheim"], &[]),
+        load("ssl.keystore.location=-----BEGIN PRIVATE KEY-----geheim", &[], &[]),
         load("", &[], &["geheim"]),
         load("", &[], &["my.key=geheim"]),
         load("", &[], &["ssl.key.password:geheim=="]),

@@ -388,7 +388,8 @@ def brokers_live_replaced(b):
 def brokers_without_effect(b):
     """They mean nothing to Millstream, which stores and describes them all the same; in the end it is as it was."""
     me = str(b.broker.node_id)
-    sets = {"num.io.threads": "9", "log.cleaner.threads": "2", "log.cleaner.io.buffer.size": "600000", "log.flush.interval.messages": "1234", "log.flush.interval.ms": "5000"}
+    sets = {"num.io.threads": "9", "log.cleaner.threads": "2", "log.cleaner.io.buffer.size": "600000", "log.flush.interval.messages": "1234", "log.flush.interval.ms": "5000",
+            "unclean.leader.election.enable": "true", "transaction.partition.verification.enable": "false", "leader.replication.throttled.rate": "1000000"}
     for name in (me, ""):
         for key, value in sets.items():
             _alter(b, 1, name, (key, SET, "x"), kind=BROKER, note=f"{name!r} {key}=x")
