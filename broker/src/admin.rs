@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 
 use crate::config::{Config, HttpListener};
 use crate::metrics::Snapshot;
+use crate::promise::begun;
 use crate::shard::{chores, here};
 use crate::transport::key::Key;
 
@@ -172,8 +173,21 @@ async fn ends(handle: &Handle, cores: &[Option<Snapshot>]) -> prometheus::Ends {
     let wanted: Arc<[_]> = wanted.into_iter().collect();
     // Who was silent is not waited for again: a scraper has little patience.
     let answering = (0..handle.cores()).filter(|core| cores[*core].is_some());
-    let found = ask(handle, answering, move || here().ends_of(&wanted)).await;
-    found.into_iter().flatten().flatten().map(|(topic, index, end)| ((topic, index), end)).collect()
+    let asked = wanted.clone();
+    let found = ask(handle, answering, move || here().ends_of(&asked)).await;
+    let by_partition = |(topic, index, end)| ((topic, index), end);
+    let mut ends: prometheus::Ends = found.into_iter().flatten().flatten().map(by_partition).collect();
+    let missing: Vec<_> = wanted.iter().filter(|it| !ends.contains_key(*it)).cloned().collect();
+    if let Some(core) = cores.iter().position(Option::is_some).filter(|_| !missing.is_empty()) {
+        let (answer, answered) = oneshot::channel();
+        let asking =
+            move || drop(begun(async move { drop(answer.send(here().ends_at_leaders(missing).await)) }));
+        handle.send(core, Box::new(asking));
+        if let Ok(Ok(found)) = tokio::time::timeout(CORE_ANSWERS_WITHIN, answered).await {
+            ends.extend(found.into_iter().map(by_partition));
+        }
+    }
+    ends
 }
 
 /// What each core says; none for a core that did not answer in time.

@@ -14,6 +14,8 @@ use crate::config::Config;
 use crate::config::groups::OFFSETS_TOPIC;
 use crate::metrics::groups::GroupMetrics;
 
+mod end_offsets;
+
 const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
 impl Coordinated for Groups {
@@ -63,15 +65,5 @@ impl Shard {
             measured.machine.iter().for_each(|groups| metrics.add(groups));
         }
         metrics
-    }
-
-    /// The ends of those of the partitions that this core owns.
-    pub(crate) fn ends_of(&self, partitions: &[(Box<str>, i32)]) -> Vec<(Box<str>, i32, i64)> {
-        let end = |(topic, index): &(Box<str>, i32)| {
-            let id = self.partition_id(topic, *index).ok().filter(|id| self.owner(*id) == self.core)?;
-            let end_offset = self.partition(id).ok()?.known_end_offset()?;
-            Some((topic.clone(), *index, end_offset))
-        };
-        partitions.iter().filter_map(end).collect()
     }
 }
