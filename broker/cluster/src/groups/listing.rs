@@ -26,14 +26,18 @@ pub(super) fn listed(id: &str, group: &Group, request: &ListGroupsRequest) -> Op
     })
 }
 
-/// Kafka: before version 6 a group that is not there is told as one that is dead.
 pub(super) fn described(id: &str, group: Option<&Group>, version: i16) -> DescribedGroup {
-    if let Some(group) = group.and_then(Group::classic) {
-        return described_classic(id, group);
+    match group.and_then(Group::classic) {
+        Some(group) => described_classic(id, group),
+        None => not_described(id, group.is_some(), version),
     }
-    let message = match group {
-        None => format!("Group {id} not found."),
-        Some(_) => format!("Group {id} is not a classic group."),
+}
+
+/// Kafka: before version 6 a group that is not there is told as one that is dead.
+pub(super) fn not_described(id: &str, exists: bool, version: i16) -> DescribedGroup {
+    let message = match exists {
+        false => format!("Group {id} not found."),
+        true => format!("Group {id} is not a classic group."),
     };
     let is_told = version >= 6;
     DescribedGroup {

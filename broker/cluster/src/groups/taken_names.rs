@@ -5,17 +5,18 @@ use protocol::messages::ConsumerGroupHeartbeatResponse;
 
 use super::classic::join;
 use super::offsets::{commit, delete};
-use super::unserved::UnservedGroups;
+use super::unserved::{STREAMS, UnservedGroups};
 use super::{Answer, Command, Reply, listing};
 
 /// The answer to a command that would write under such a name, or show it as a classic group.
 pub(super) fn refusal(unserved: &UnservedGroups, command: &Command) -> Option<Answer> {
-    let id = command.group().filter(|id| unserved.contains(id))?;
+    let id = command.group()?;
+    let group_type = unserved.type_of(id)?;
     let not_found = ErrorCode::GROUP_ID_NOT_FOUND;
     let (ticket, reply) = match command {
         Command::JoinGroup(asked) => {
             let error = ErrorCode::INCONSISTENT_GROUP_PROTOCOL;
-            (asked.ticket, Reply::JoinGroup(join::refusal(&asked.request.member_id, error)))
+            (asked.ticket, Reply::JoinGroup(join::refusal("", error)))
         }
         Command::ConsumerGroupHeartbeat(asked) => {
             let response = ConsumerGroupHeartbeatResponse {
@@ -26,7 +27,9 @@ pub(super) fn refusal(unserved: &UnservedGroups, command: &Command) -> Option<An
             (asked.ticket, Reply::ConsumerGroupHeartbeat(response))
         }
         Command::OffsetCommit(asked) => {
-            (asked.ticket, Reply::OffsetCommit(commit::refused(&asked.request, not_found)))
+            // Kafka: a streams group has offsets, which only its members commit.
+            let error = if group_type == STREAMS { ErrorCode::UNKNOWN_MEMBER_ID } else { not_found };
+            (asked.ticket, Reply::OffsetCommit(commit::refused(&asked.request, error)))
         }
         Command::TxnOffsetCommit(asked) => {
             (asked.ticket, Reply::TxnOffsetCommit(commit::refused(&asked.request.offsets, not_found)))
@@ -35,7 +38,7 @@ pub(super) fn refusal(unserved: &UnservedGroups, command: &Command) -> Option<An
         // Not GROUP_ID_NOT_FOUND, which callers take for a group that is already gone.
         Command::DeleteGroup(asked) => (asked.ticket, Reply::DeleteGroup(ErrorCode::NON_EMPTY_GROUP)),
         Command::DescribeGroup(asked) => {
-            (asked.ticket, Reply::DescribeGroup(listing::described(id, None, asked.version)))
+            (asked.ticket, Reply::DescribeGroup(listing::not_described(id, true, asked.version)))
         }
         _ => return None,
     };

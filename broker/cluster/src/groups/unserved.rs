@@ -11,6 +11,9 @@ use super::name::Name;
 #[derive(Debug, Default)]
 pub(super) struct UnservedGroups(BTreeMap<Name, &'static str>);
 
+const SHARE: &str = "share";
+pub(super) const STREAMS: &str = "streams";
+
 /// Record types whose tombstone deletes the group.
 const SHARE_GROUP_METADATA: i16 = 11;
 const STREAMS_GROUP_METADATA: i16 = 17;
@@ -21,8 +24,8 @@ impl UnservedGroups {
         let mut reader = Reader::new(key);
         let Ok(record_type) = reader.i16() else { return };
         let group_type = match record_type {
-            9..=15 => "share",
-            17..=23 => "streams",
+            9..=15 => SHARE,
+            17..=23 => STREAMS,
             _ => return,
         };
         // The keys of all these types begin with the group id.
@@ -40,6 +43,10 @@ impl UnservedGroups {
 
     pub(super) fn contains(&self, name: &str) -> bool {
         self.0.contains_key(name)
+    }
+
+    pub(super) fn type_of(&self, name: &str) -> Option<&'static str> {
+        self.0.get(name).copied()
     }
 
     pub(super) fn types(&self) -> impl Iterator<Item = &'static str> {
