@@ -63,7 +63,7 @@ impl Records {
         let ExtractedSecrets { rx: (opened, theirs), tx: (sealed, ours) } = secrets;
         Ok(Self {
             decrypter: decrypter(suite, theirs)?,
-            encrypter: encrypter(suite, ours)?,
+            encrypter: encrypter(suite, ours, sealed)?,
             opened,
             sealed,
             sealed_max: records_per_key(suite),
@@ -161,7 +161,7 @@ impl Records {
             Schedule::Client(client) => client.update_tx_secret(),
         }?;
         let update = self.encrypt(ContentType::Handshake, &[&OWN_KEY_UPDATE])?;
-        (self.encrypter, self.sealed) = (encrypter(self.suite, secrets)?, sealed);
+        (self.encrypter, self.sealed) = (encrypter(self.suite, secrets, sealed)?, sealed);
         self.sealed_max = records_per_key(self.suite);
         Ok(update)
     }
@@ -202,18 +202,30 @@ fn decrypter(
     })
 }
 
+/// `sealed`: how many records the handshake has already encrypted with this key.
 fn encrypter(
     suite: SupportedCipherSuite,
     secrets: ConnectionTrafficSecrets,
+    sealed: u64,
 ) -> Result<Box<dyn MessageEncrypter>, Error> {
     let (key, iv) = key_and_iv(secrets)?;
-    Ok(match suite {
+    let mut encrypter = match suite {
         SupportedCipherSuite::Tls13(suite) => suite.aead_alg.encrypter(key, iv),
         SupportedCipherSuite::Tls12(suite) => {
             let (fixed, explicit) = iv.as_ref().split_at(suite.aead_alg.key_block_shape().fixed_iv_len);
             suite.aead_alg.encrypter(key, fixed, explicit)
         }
-    })
+    };
+    if sealed > 0 {
+        // AWS-LC's AES-GCM takes the first nonce that it sees for that of record 0, and refuses later ones that
+        // seem to go back. This shows it record 0. The result repeats a nonce, so it must never be sent.
+        let payload = OutboundChunks::new_empty();
+        encrypter.encrypt(
+            OutboundPlainMessage { typ: ContentType::ApplicationData, version: VERSION, payload },
+            0,
+        )?;
+    }
+    Ok(encrypter)
 }
 
 fn key_and_iv(secrets: ConnectionTrafficSecrets) -> Result<(AeadKey, Iv), Error> {
