@@ -1,8 +1,11 @@
 //! Any bytes for the parsers of logins, keys, rules and TLS records: `broker/fuzz` searches with these, and `tests/parsers.rs` changes its seeds
 //! at random. Each panics if a promise is broken, and says whether the bytes made sense.
 
+use std::time::Duration;
+
 use cluster::access::{CertificateNames, KerberosNames, Network};
 use cluster::metadata::Security;
+use rustls::pki_types::UnixTime;
 
 use crate::config::client_properties;
 use crate::config::jaas::JaasEntry;
@@ -10,6 +13,9 @@ use crate::config::sasl::{Mechanism, OauthBearer, Sasl};
 use crate::security::exchange::{Exchange, Known, Step};
 use crate::security::jwt::{self, Jwks};
 use crate::security::scram::{self, Hash};
+use crate::transport::certificate::Purpose;
+use crate::transport::chain::TrustStore;
+use crate::transport::jks::JavaStore;
 use crate::transport::settings::Secret;
 use crate::transport::tls::content::{Content, Contents};
 use crate::transport::{pem, subject};
@@ -55,13 +61,22 @@ pub fn token(bytes: &[u8]) -> bool {
     true
 }
 
-/// PEM, or a certificate as a client shows it.
+/// PEM, a Java key store, or a certificate as a client shows it.
 pub fn keys(bytes: &[u8]) -> bool {
+    if JavaStore::is_format_of(bytes) {
+        let Ok(store) = JavaStore::parse(bytes, None) else { return false };
+        return store.keys.iter().all(|entry| entry.decrypt("changeit").is_ok());
+    }
     let text = String::from_utf8_lossy(bytes);
     if let Err(why) = pem::private_key(&text, None) {
         assert!(why.len() < 150, "a message has room for a key: {why}");
     }
     let certificates = pem::certificates(&text).unwrap_or_else(|_| vec![bytes.to_vec().into()]);
+    // Trusting what was sent takes verification past the search for an issuer.
+    if let Ok(store) = TrustStore::new(&certificates[certificates.len() - 1..], Purpose::Client) {
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(2_000_000_000));
+        let _ = store.verify(&certificates[0], &certificates[1..], now);
+    }
     certificates.iter().all(|certificate| subject(certificate).is_ok())
 }
 

@@ -34,7 +34,7 @@ pub(crate) mod banner;
 pub(crate) mod data_dirs;
 pub(crate) mod dir_lock;
 mod judgement;
-mod keys;
+pub(crate) mod keys;
 mod membership;
 mod signals;
 pub mod simulated;

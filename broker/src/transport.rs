@@ -1,8 +1,15 @@
 //! TLS: a connection over a connection, and the keys it needs.
 
-mod der;
+pub(crate) mod certificate;
+pub(crate) mod chain;
+pub(crate) mod failure;
+mod host_name;
+pub(crate) mod jks;
 pub(crate) mod key;
+mod libcrypto;
 pub(crate) mod pem;
+mod pkcs12;
+mod pkcs8;
 pub(crate) mod settings;
 pub(crate) mod sides;
 pub(crate) mod stores;
@@ -12,3 +19,6 @@ mod trust;
 pub(crate) mod web;
 
 pub(crate) use subject::subject;
+
+#[cfg(test)]
+mod tests;

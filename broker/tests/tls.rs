@@ -26,6 +26,8 @@ mod process;
 mod renewal;
 #[path = "tls/session.rs"]
 mod session;
+#[path = "tls/stores.rs"]
+mod stores;
 #[path = "server/wire.rs"]
 mod wire;
 

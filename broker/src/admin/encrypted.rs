@@ -2,13 +2,15 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::serve::Listener;
 use reactor::Handle;
+use rustls::server::Acceptor;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsAcceptor;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::limited::{Admitted, Limited};
@@ -16,7 +18,9 @@ use crate::config::HTTP;
 use crate::config::values::Values;
 use crate::shard::here;
 use crate::shard::keys::ssl_settings;
+use crate::transport::failure::{HandshakeLog, explain_io};
 use crate::transport::key::Key;
+use crate::transport::sides::ServerSide;
 
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_secs(5);
@@ -75,17 +79,27 @@ impl Listener for Encrypted {
 }
 
 async fn accept(mut listener: Limited, key: watch::Receiver<Key>, say: mpsc::Sender<Shaken>) {
+    let (log, started) = (Arc::new(Mutex::new(HandshakeLog::default())), Instant::now());
     loop {
         let (stream, peer) = listener.accept().await;
-        let (acceptor, say) = (TlsAcceptor::from(key.borrow().side.clone()), say.clone());
+        let (side, say, log) = (key.borrow().side.clone(), say.clone(), log.clone());
         tokio::spawn(async move {
-            match timeout(HANDSHAKE_MAX, acceptor.accept(stream)).await {
-                Ok(Ok(stream)) => _ = say.send((stream, peer)).await,
-                Ok(Err(error)) => tracing::info!(%peer, %error, "no TLS with this client of HTTP"),
-                Err(_) => {}
+            let shaken = timeout(HANDSHAKE_MAX, shake_hands(stream, &side)).await;
+            match shaken.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+                Ok(stream) => _ = say.send((stream, peer)).await,
+                Err(error) => {
+                    let log = log.lock().expect("no holder of this lock panics");
+                    log.failed(HTTP, peer, &explain_io(error), started.elapsed().as_nanos() as u64);
+                }
             }
         });
     }
+}
+
+async fn shake_hands(stream: Admitted, side: &ServerSide) -> io::Result<TlsStream<Admitted>> {
+    let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+    let config = side.config_for(&start.client_hello());
+    start.into_stream(config).await
 }
 
 /// A task of its own, so that a stuck core does not delay health checks.

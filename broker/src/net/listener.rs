@@ -212,7 +212,7 @@ async fn encrypt(shard: Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, index: 
         shaken => {
             if let Err(error) = shaken {
                 shard.metrics.handshakes_failed.add(1);
-                tracing::info!(%peer, %listener, %error, "no TLS with this client");
+                shard.connections.handshake_log.failed(&listener, peer, &error, host().now_ns());
             }
             conn.close();
             ended(shard.core, listener, peer.ip());

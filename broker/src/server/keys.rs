@@ -3,12 +3,14 @@
 use cluster::metadata::SecurityProtocol;
 
 use super::ServerError;
-use crate::config::Config;
 use crate::config::sasl::ClientLogin;
+use crate::config::values::Values;
+use crate::config::{Config, HTTP, Listener};
 use crate::peer::{Credentials, OwnKey};
 use crate::security::gssapi;
 use crate::shard::keys::{Keys, settings_towards_clients, ssl_settings};
 use crate::transport::key::Key;
+use crate::transport::sides;
 use crate::transport::stores::StoreError;
 
 #[derive(Clone, Default)]
@@ -24,38 +26,18 @@ impl AllKeys {
         [&self.to_brokers, &self.to_controllers].iter().filter_map(|it| it.tls.clone()).collect()
     }
 
-    /// A listener whose key only Java can read is left out if others are left, and told with the remedy; whatever else is wrong
-    /// refuses the start.
+    /// Logs what is doubtful; what cannot be used refuses the start.
     pub(super) fn read(config: &mut Config) -> Result<Self, ServerError> {
-        let mut of_listeners = Keys::new();
-        let mut index = 0;
-        while index < config.listeners.len() {
-            let listener = &config.listeners[index];
-            if !listener.protocol.is_encrypted() {
-                index += 1;
-                continue;
-            }
-            let is_alone = config.listeners.iter().all(|it| it.protocol != SecurityProtocol::Plaintext);
-            match settings_towards_clients(&config.values, listener).and_then(Key::of_server) {
-                Ok(key) => {
-                    if ssl_settings(&config.values, &listener.name)
-                        .is_ok_and(|said| said.client_auth != key.settings.client_auth)
-                    {
-                        let name = listener.name.to_lowercase();
-                        tracing::warn!(
-                            "who logs in needs no certificate unless `listener.name.{name}.ssl.client.auth` says so"
-                        );
-                    }
-                    of_listeners.insert(index, key);
-                    index += 1;
-                }
-                Err(error @ StoreError::Java(..)) if !is_alone => {
-                    tracing::warn!("listener {} is not opened: {error}", listener.name);
-                    config.listeners.remove(index);
-                }
-                Err(source) => return Err(ServerError::Keys { listener: listener.name.clone(), source }),
-            }
+        let mut warnings = Vec::new();
+        let keys = Self::open(config, &mut warnings);
+        for warning in warnings {
+            tracing::warn!("{warning}");
         }
+        keys
+    }
+
+    fn open(config: &mut Config, warnings: &mut Vec<String>) -> Result<Self, ServerError> {
+        let of_listeners = of_listeners(config, warnings)?;
         for (listener, sasl) in &config.sasl {
             let checked = sasl.gssapi.as_ref().map_or(Ok(()), |rules| gssapi::check(rules));
             let refused = |why| ServerError::Keys {
@@ -67,14 +49,65 @@ impl AllKeys {
         let Some(membership) = &config.membership else {
             return Ok(Self { of_listeners, ..Self::default() });
         };
-        let between = &membership.inter_broker_listener;
-        let protocol = config.listeners.iter().find(|it| it.name == *between).map(|it| it.protocol);
-        let protocol = protocol.unwrap_or(SecurityProtocol::Plaintext);
-        let to_brokers = credentials(config, between, protocol, "sasl.mechanism.inter.broker.protocol")?;
+        let between = config.listeners.iter().find(|it| it.name == membership.inter_broker_listener);
+        let between = between.expect("the listener between brokers is never left closed");
+        let to_brokers =
+            credentials(config, &between.name, between.protocol, "sasl.mechanism.inter.broker.protocol")?;
         let (listener, protocol) = &membership.controller_listener;
         let to_controllers = credentials(config, listener, *protocol, "sasl.mechanism.controller.protocol")?;
         Ok(Self { of_listeners, to_brokers, to_controllers })
     }
+}
+
+/// Opens every key, store and keytab that a start would, and adds the warnings to those of `config`.
+pub(crate) fn check(config: &mut Config) -> Result<(), ServerError> {
+    let mut warnings = Vec::new();
+    AllKeys::open(config, &mut warnings)?;
+    config.warnings.append(&mut warnings);
+    if config.http_tls && config.http.is_some() {
+        let key = ssl_settings(&config.values, HTTP).and_then(Key::of_server);
+        key.map_err(|source| ServerError::Keys { listener: HTTP.to_owned(), source })?;
+    }
+    Ok(())
+}
+
+/// A listener with a JCEKS key is left closed if clients have one without TLS and brokers do not need it.
+fn of_listeners(config: &mut Config, warnings: &mut Vec<String>) -> Result<Keys, ServerError> {
+    let has_plaintext = config.listeners.iter().any(|it| it.protocol == SecurityProtocol::Plaintext);
+    let between_brokers = config.membership.as_ref().map(|it| &it.inter_broker_listener);
+    let mut keys = Keys::new();
+    let mut index = 0;
+    while let Some(listener) = config.listeners.get(index) {
+        let key = listener.protocol.is_encrypted().then(|| of_listener(&config.values, listener, warnings));
+        match key.transpose() {
+            Ok(key) => {
+                keys.extend(key.map(|key| (index, key)));
+                index += 1;
+            }
+            Err(error @ StoreError::Jceks(..))
+                if has_plaintext && between_brokers != Some(&listener.name) =>
+            {
+                warnings.push(format!("listener {} is not opened: {error}", listener.name));
+                config.listeners.remove(index);
+            }
+            Err(source) => return Err(ServerError::Keys { listener: listener.name.clone(), source }),
+        }
+    }
+    Ok(keys)
+}
+
+fn of_listener(values: &Values, listener: &Listener, warnings: &mut Vec<String>) -> Result<Key, StoreError> {
+    let key = Key::of_server(settings_towards_clients(values, listener)?)?;
+    let name = &listener.name;
+    if ssl_settings(values, name)?.client_auth != key.settings.client_auth {
+        let name = name.to_lowercase();
+        warnings.push(format!(
+            "who logs in needs no certificate unless `listener.name.{name}.ssl.client.auth` says so"
+        ));
+    }
+    let of_trust = sides::trust_warnings(&key.settings)?;
+    warnings.extend(of_trust.iter().map(|warning| format!("trust store of listener {name}: {warning}")));
+    Ok(key)
 }
 
 /// Kafka: towards other nodes, too, a broker goes by the settings of the listener that it reaches them by.

@@ -18,6 +18,7 @@ use super::quotas::Account;
 use super::reads::LeftWaiting;
 use super::setbacks::Setbacks;
 use crate::security::login::Login;
+use crate::transport::failure::HandshakeLog;
 use crate::transport::tls::{Session, Tls};
 
 /// One client's connection.
@@ -116,6 +117,7 @@ pub(crate) struct Connections {
     open: RefCell<BTreeMap<u64, Rc<Connection>>>,
     /// Refused ones that are not told yet.
     kept_out: Rc<Cell<usize>>,
+    pub(crate) handshake_log: HandshakeLog,
 }
 
 /// They cost descriptors, so beyond these they are closed at once.

@@ -112,5 +112,8 @@ pub(crate) fn settings_towards_clients(
 pub(crate) fn ssl_settings(values: &Values, listener: &str) -> Result<SslSettings, StoreError> {
     let own = values.narrowed_to(listener);
     let said = |name: &str| own.value(name).map(|value| value.to_string());
-    SslSettings::of(said).map_err(|(setting, message)| StoreError::Setting(setting, message))
+    let mut settings =
+        SslSettings::of(said).map_err(|(setting, message)| StoreError::Setting(setting, message))?;
+    settings.prefer_own_stores(|name| values.is_given_for(listener, name));
+    Ok(settings)
 }

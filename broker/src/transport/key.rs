@@ -4,14 +4,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use rustls::{ClientConfig, ServerConfig};
+use rustls::ClientConfig;
 
 use super::settings::{Secret, SslSettings, Store};
-use super::sides;
+use super::sides::{self, ServerSide};
 use super::stores::StoreError;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Key<Side = ServerConfig> {
+pub(crate) struct Key<Side = ServerSide> {
     pub(crate) side: Arc<Side>,
     pub(crate) settings: Arc<SslSettings>,
     /// When it was last read, or could not be.

@@ -2,12 +2,13 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use p12_keystore::Pkcs12Archive;
 use rustls::pki_types::{
     CertificateDer, PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer,
 };
+use x509_parser::der_parser::asn1_rs::{Any, Class, FromDer, Tag};
 
-use super::der::{sequence, tagged};
+use super::certificate::Purpose;
+use super::pkcs8;
 
 /// What stands between a BEGIN and its END.
 struct Section<'a> {
@@ -18,6 +19,8 @@ struct Section<'a> {
 const BEGIN: &str = "-----BEGIN ";
 const DASHES: &str = "-----";
 const LABEL_BYTES_MAX: usize = 40;
+const PKCS7: &str =
+    "PKCS7 is not supported: convert it with `openssl pkcs7 -print_certs -in FILE -out NEW.pem`";
 
 /// The first private key. `password`: if it is encrypted.
 pub(crate) fn private_key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, String> {
@@ -28,7 +31,7 @@ pub(crate) fn private_key(text: &str, password: Option<&str>) -> Result<PrivateK
             "EC PRIVATE KEY" => return Ok(PrivateSec1KeyDer::from(der).into()),
             "ENCRYPTED PRIVATE KEY" => {
                 let password = password.ok_or("its private key is encrypted: set `ssl.key.password`")?;
-                return decrypted(&der, password);
+                return pkcs8::decrypt(&der, password);
             }
             _ => {}
         }
@@ -37,11 +40,51 @@ pub(crate) fn private_key(text: &str, password: Option<&str>) -> Result<PrivateK
 }
 
 pub(crate) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    certificates_where(text, |_| true)
+}
+
+/// Without those whose OpenSSL trust settings rule out `purpose`.
+pub(super) fn trusted(text: &str, purpose: Purpose) -> Result<Vec<CertificateDer<'static>>, String> {
+    certificates_where(text, |trust_settings| allows(trust_settings, purpose))
+}
+
+/// `is_wanted` gets what follows a certificate in its section: in a TRUSTED CERTIFICATE, its trust settings.
+fn certificates_where(
+    text: &str,
+    is_wanted: impl Fn(&[u8]) -> bool,
+) -> Result<Vec<CertificateDer<'static>>, String> {
+    let sections = sections(text)?;
     let is_certificate =
-        |it: &Section<'_>| matches!(it.label, "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE");
-    let found: Vec<_> =
-        sections(text)?.into_iter().filter(is_certificate).map(|it| CertificateDer::from(it.der)).collect();
-    if found.is_empty() { Err("there is no certificate in it".to_owned()) } else { Ok(found) }
+        |it: &&Section<'_>| matches!(it.label, "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE");
+    if !sections.iter().any(|it| is_certificate(&it)) {
+        let is_pkcs7 = sections.iter().any(|it| it.label == "PKCS7");
+        return Err(if is_pkcs7 { PKCS7 } else { "there is no certificate in it" }.to_owned());
+    }
+    let found = sections.iter().filter(is_certificate).filter_map(|Section { der, .. }| {
+        let rest = Any::from_der(der).map_or(&[][..], |(rest, _)| rest);
+        is_wanted(rest).then(|| der[..der.len() - rest.len()].to_vec().into())
+    });
+    Ok(found.collect())
+}
+
+/// The settings begin with an optional list of trusted purposes and an optional `[0]` list of rejected ones.
+fn allows(trust_settings: &[u8], purpose: Purpose) -> bool {
+    const ANY_PURPOSE: &str = "2.5.29.37.0";
+    let wanted = match purpose {
+        Purpose::Server => "1.3.6.1.5.5.7.3.1",
+        Purpose::Client => "1.3.6.1.5.5.7.3.2",
+    };
+    let Ok((_, settings)) = Any::from_der(trust_settings) else { return trust_settings.is_empty() };
+    let mut fields = settings.data;
+    while let Ok((rest, field)) = Any::from_der(fields) {
+        let is_listed = pkcs8::oids(field.data, 0).iter().any(|oid| oid == wanted || oid == ANY_PURPOSE);
+        match (field.class(), field.tag()) {
+            (Class::Universal, Tag::Sequence) if !is_listed => return false,
+            (Class::ContextSpecific, Tag(0)) if is_listed => return false,
+            _ => fields = rest,
+        }
+    }
+    fields.is_empty()
 }
 
 fn sections(text: &str) -> Result<Vec<Section<'_>>, String> {
@@ -65,20 +108,6 @@ fn sections(text: &str) -> Result<Vec<Section<'_>>, String> {
         sections.push(Section { label, der });
     }
     Ok(sections)
-}
-
-/// A key store's keys are encrypted as this one is, in all the ways that are in use: so it is read as the only one in a store.
-fn decrypted(encrypted_key: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, String> {
-    const DATA: &[u8] = &[6, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 7, 1];
-    const SHROUDED_KEY_BAG: &[u8] = &[6, 11, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 10, 1, 2];
-    const VERSION_3: &[u8] = &[2, 1, 3];
-    let data = |content: &[u8]| sequence(&[DATA, &tagged(0xa0, &tagged(0x04, content))]);
-    let bags = sequence(&[&sequence(&[SHROUDED_KEY_BAG, &tagged(0xa0, encrypted_key)])]);
-    let store = sequence(&[VERSION_3, &data(&sequence(&[&data(&bags)]))]);
-    let archive = Pkcs12Archive::from_pkcs12(&store, password);
-    let key = archive.ok().and_then(|archive| archive.keys.into_iter().next());
-    let key = key.ok_or("its private key cannot be decrypted: is `ssl.key.password` right?")?;
-    Ok(PrivatePkcs8KeyDer::from(key.key.as_der().to_vec()).into())
 }
 
 #[cfg(test)]

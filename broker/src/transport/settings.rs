@@ -58,6 +58,7 @@ impl SslSettings {
             let text = said(name).unwrap_or_default();
             text.split(',').map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned).collect()
         };
+        const CLIENT_AUTH: &str = "ssl.client.auth";
         const RULES: &str = "ssl.principal.mapping.rules";
         let rules = said(RULES).unwrap_or_default();
         Ok(Self {
@@ -74,15 +75,37 @@ impl SslSettings {
                 certificates: Secret(said("ssl.truststore.certificates")),
             },
             key_password: Secret(said("ssl.key.password")),
-            client_auth: match said("ssl.client.auth").as_deref() {
+            client_auth: match said(CLIENT_AUTH).map(|it| it.trim().to_lowercase()).as_deref() {
                 Some("required") => ClientAuth::Required,
                 Some("requested") => ClientAuth::Requested,
-                _ => ClientAuth::None,
+                Some("none") | None => ClientAuth::None,
+                Some(_) => return Err((CLIENT_AUTH, "must be required, requested or none".to_owned())),
             },
             protocols: list("ssl.enabled.protocols"),
             cipher_suites: list("ssl.cipher.suites"),
             checks_host_name: said("ssl.endpoint.identification.algorithm").is_some(),
             names: CertificateNames::parse(&rules).map_err(|message| (RULES, message))?,
         })
+    }
+
+    /// A store is given as a file or as text. Where a listener gives it one way and the settings for all listeners
+    /// the other way, the listener's holds. `is_own`: whether the listener itself gives a setting.
+    pub(crate) fn prefer_own_stores(&mut self, is_own: impl Fn(&str) -> bool) {
+        let (keys, trust) = (&mut self.key_store, &mut self.trust_store);
+        let has_own_text = keys.key.0.is_some() && is_own("ssl.keystore.key")
+            || keys.certificates.0.is_some() && is_own("ssl.keystore.certificate.chain");
+        keys.prefer(is_own("ssl.keystore.location"), has_own_text);
+        let has_own_text = trust.certificates.0.is_some() && is_own("ssl.truststore.certificates");
+        trust.prefer(is_own("ssl.truststore.location"), has_own_text);
+    }
+}
+
+impl Store {
+    fn prefer(&mut self, is_location_own: bool, has_own_text: bool) {
+        match (self.location.is_some() && is_location_own, has_own_text) {
+            (true, false) => (self.key, self.certificates) = Default::default(),
+            (false, true) => self.location = None,
+            (true, true) | (false, false) => {}
+        }
     }
 }

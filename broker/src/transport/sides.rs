@@ -4,45 +4,93 @@ use std::sync::Arc;
 
 use rustls::crypto::aws_lc_rs::kx_group;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
-use rustls::server::{NoServerSessionStorage, ProducesTickets};
-use rustls::sign::CertifiedKey;
-use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion, version};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{ClientHello, NoServerSessionStorage, ProducesTickets, WebPkiClientVerifier};
+use rustls::sign::SingleCertAndKey;
+use rustls::{ClientConfig, NamedGroup, ServerConfig, SupportedProtocolVersion, version};
 
+use super::certificate::{Certificate, Purpose};
+use super::chain::TrustStore;
 use super::settings::{ClientAuth, SslSettings};
-use super::stores::{Identity, StoreError, identity, trusted};
+use super::stores::{StoreError, identity, trusted};
 use super::trust::{Clients, Servers};
 
+/// A listener's configuration. rustls picks P-384 whenever both sides have it, at several times the CPU and
+/// with an extra round trip, so that group is enabled only for clients that offer nothing cheaper.
+#[derive(Clone, Debug)]
+pub(crate) struct ServerSide {
+    pub(super) usual: Arc<ServerConfig>,
+    with_p384: Arc<ServerConfig>,
+}
+
 const CLIENT_AUTH: &str = "ssl.client.auth";
+const TRUST_STORE: &str = "ssl.truststore.location";
+
+impl ServerSide {
+    pub(crate) fn config_for(&self, hello: &ClientHello<'_>) -> Arc<ServerConfig> {
+        let is_cheap = |group: &NamedGroup| matches!(group, NamedGroup::X25519 | NamedGroup::secp256r1);
+        let offers_cheap = hello.named_groups().is_none_or(|groups| groups.iter().any(is_cheap));
+        if offers_cheap { self.usual.clone() } else { self.with_p384.clone() }
+    }
+}
 
 /// Of a listener. It blocks.
-pub(crate) fn server(settings: &SslSettings) -> Result<Arc<ServerConfig>, StoreError> {
+pub(crate) fn server(settings: &SslSettings) -> Result<Arc<ServerSide>, StoreError> {
     let identity = identity(settings)?.ok_or("there is no key").map_err(wrong("ssl.keystore.location"))?;
-    let provider = provider(settings)?;
-    let identity = own_first(identity, &provider);
-    let builder = ServerConfig::builder_with_provider(provider.clone());
-    let builder = builder.with_protocol_versions(&versions(settings)?).map_err(wrong("ssl.cipher.suites"))?;
-    let builder = match settings.client_auth {
-        ClientAuth::None => builder.with_no_client_auth(),
-        auth => {
-            let missing = || StoreError::Setting(CLIENT_AUTH, NOBODY_TRUSTED.to_owned());
-            let trusted = trusted(settings)?.ok_or_else(missing)?;
-            let clients = Clients::new(trusted, auth, provider).map_err(wrong("ssl.truststore.location"))?;
-            builder.with_client_cert_verifier(Arc::new(clients))
-        }
+    let identity = Arc::new(SingleCertAndKey::from(identity));
+    let (provider, versions) = (provider(settings)?, versions(settings)?);
+    let (verifier, ticketer): (Arc<dyn ClientCertVerifier>, Arc<dyn ProducesTickets>) =
+        match settings.client_auth {
+            ClientAuth::None => (
+                WebPkiClientVerifier::no_client_auth(),
+                aws_lc_rs::Ticketer::new().map_err(wrong("ssl.protocol"))?,
+            ),
+            auth => {
+                let algorithms = provider.signature_verification_algorithms;
+                (Arc::new(Clients::new(trusted_clients(settings)?, auth, algorithms)), Arc::new(VoidTickets))
+            }
+        };
+    let config = |provider: CryptoProvider| {
+        let builder = ServerConfig::builder_with_provider(provider.into());
+        let builder = builder.with_protocol_versions(&versions).map_err(wrong("ssl.cipher.suites"))?;
+        let mut config =
+            builder.with_client_cert_verifier(verifier.clone()).with_cert_resolver(identity.clone());
+        // What a session needs to be resumed its client keeps, so that any core can do it. And many a client's
+        // first request waits for a packet that follows the handshake.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.ticketer = ticketer.clone();
+        config.send_tls13_tickets = 1;
+        // For `tls/records.rs`.
+        config.enable_secret_extraction = true;
+        Ok(Arc::new(config))
     };
-    let config = builder.with_single_cert(identity.chain, identity.key);
-    let mut config = config.map_err(wrong("ssl.keystore.location"))?;
-    // What a session needs to be resumed its client keeps, so that any core can do it. And many a client's first request waits for a
-    // packet that follows the handshake.
-    config.session_storage = Arc::new(NoServerSessionStorage {});
-    config.ticketer = match settings.client_auth {
-        ClientAuth::None => aws_lc_rs::Ticketer::new().map_err(wrong("ssl.protocol"))?,
-        ClientAuth::Requested | ClientAuth::Required => Arc::new(VoidTickets),
+    let mut usual = provider.clone();
+    usual.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
+    Ok(Arc::new(ServerSide { usual: config(usual)?, with_p384: config(provider)? }))
+}
+
+fn trusted_clients(settings: &SslSettings) -> Result<TrustStore, StoreError> {
+    let trusted = trusted(settings, Purpose::Client)?.ok_or(NOBODY_TRUSTED).map_err(wrong(CLIENT_AUTH))?;
+    TrustStore::new(&trusted, Purpose::Client).map_err(wrong(TRUST_STORE))
+}
+
+/// What in a listener's trust store admits fewer or more clients than its owner may think. It blocks.
+pub(crate) fn trust_warnings(settings: &SslSettings) -> Result<Vec<String>, StoreError> {
+    if settings.client_auth == ClientAuth::None {
+        return Ok(Vec::new());
+    }
+    let warning = |it: &Certificate| {
+        match it.check_issuer_key() {
+        Err(why) => Some(why),
+        Ok(()) => (it.is_before_version_3() && it.check_authority().is_ok()).then(|| {
+            format!(
+                "{it} is self-signed and of X.509 version 1, so it counts as a CA and can sign for any user: if \
+                 it is a client's, replace it with one that has basicConstraints=CA:FALSE"
+            )
+        }),
+    }
     };
-    config.send_tls13_tickets = 1;
-    // For `tls/records.rs`.
-    config.enable_secret_extraction = true;
-    Ok(Arc::new(config))
+    Ok(trusted_clients(settings)?.certificates().iter().filter_map(warning).collect())
 }
 
 /// Nobody looks at the certificate of a session that is resumed, and each one brings a ticket for the next: a certificate would
@@ -74,50 +122,33 @@ const NOBODY_TRUSTED: &str =
 /// Of a client. Without a trust store it trusts whom the system does. It blocks.
 pub(crate) fn client(settings: &SslSettings) -> Result<Arc<ClientConfig>, StoreError> {
     let provider = provider(settings)?;
-    let trusted = trusted(settings)?.unwrap_or_else(|| rustls_native_certs::load_native_certs().certs);
-    let servers = Servers::new(trusted, settings.checks_host_name, provider.clone());
-    let servers = servers.map_err(wrong("ssl.truststore.location"))?;
-    let builder = ClientConfig::builder_with_provider(provider.clone());
+    let trusted =
+        trusted(settings, Purpose::Server)?.unwrap_or_else(|| rustls_native_certs::load_native_certs().certs);
+    let store = TrustStore::new(&trusted, Purpose::Server).map_err(wrong(TRUST_STORE))?;
+    let servers = Servers::new(store, settings.checks_host_name, provider.signature_verification_algorithms);
+    let builder = ClientConfig::builder_with_provider(provider.into());
     let builder = builder.with_protocol_versions(&versions(settings)?).map_err(wrong("ssl.cipher.suites"))?;
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(servers));
-    let mut config = match identity(settings)?.map(|it| own_first(it, &provider)) {
+    let mut config = match identity(settings)? {
         None => builder.with_no_client_auth(),
-        Some(identity) => builder
-            .with_client_auth_cert(identity.chain, identity.key)
-            .map_err(wrong("ssl.keystore.location"))?,
+        Some(identity) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))),
     };
     config.enable_secret_extraction = true;
     Ok(Arc::new(config))
-}
-
-/// A file may have its certificates in any order; TLS wants that of the key first.
-fn own_first(mut identity: Identity, provider: &CryptoProvider) -> Identity {
-    let Identity { key, chain } = &mut identity;
-    let own = chain
-        .iter()
-        .position(|it| CertifiedKey::from_der(vec![it.clone()], key.clone_key(), provider).is_ok());
-    if let Some(own) = own {
-        chain[..=own].reverse();
-    }
-    identity
 }
 
 fn wrong<E: ToString>(setting: &'static str) -> impl Fn(E) -> StoreError {
     move |error| StoreError::Setting(setting, error.to_string())
 }
 
-#[allow(
-    deprecated,
-    reason = "the one that withstands quantum computers takes longer to build than all of the broker"
-)]
 pub(super) fn good_ciphers() -> CryptoProvider {
-    // Without secp384r1: rustls would prefer it, at ten times the CPU and another way there and back, and nobody has it alone.
-    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1];
+    // A client sends a key share for the first.
+    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
     CryptoProvider { kx_groups, ..aws_lc_rs::default_provider() }
 }
 
 /// With the ciphers that are wanted. Of those that Java has only the good ones are there.
-fn provider(settings: &SslSettings) -> Result<Arc<CryptoProvider>, StoreError> {
+fn provider(settings: &SslSettings) -> Result<CryptoProvider, StoreError> {
     let mut provider = good_ciphers();
     let wanted = &settings.cipher_suites;
     if !wanted.is_empty() {
@@ -129,7 +160,7 @@ fn provider(settings: &SslSettings) -> Result<Arc<CryptoProvider>, StoreError> {
         let message = format!("none of these is supported; there are {}", known.join(", "));
         return Err(StoreError::Setting("ssl.cipher.suites", message));
     }
-    Ok(Arc::new(provider))
+    Ok(provider)
 }
 
 fn java_name(suite: rustls::CipherSuite) -> String {

@@ -1,135 +1,237 @@
-//! Keys and certificates from their files, whatever these are: PEM or PKCS12. What they are is told by what is in them; what
-//! `ssl.keystore.type` says has been wrong in many a file that Java read all the same.
+//! Key stores and trust stores, from settings or files: PEM, PKCS12 or JKS. The format is recognized by the
+//! content, because `ssl.keystore.type` is wrong in many a configuration that Java accepts.
 
 use std::path::Path;
 
-use p12_keystore::Pkcs12Archive;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use rustls::crypto::aws_lc_rs::sign::any_supported_type;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+use x509_parser::der_parser::asn1_rs::{Any, FromDer};
 
-use super::pem;
-use super::settings::{SslSettings, Store};
-
-/// A private key, and the certificates that go with it.
-pub(crate) struct Identity {
-    pub(crate) key: PrivateKeyDer<'static>,
-    pub(crate) chain: Vec<CertificateDer<'static>>,
-}
+use super::certificate::{Certificate, Purpose};
+use super::jks::{JavaStore, JksError};
+use super::settings::SslSettings;
+use super::{pem, pkcs8, pkcs12};
 
 /// What cannot be used, and why, for the person who made it.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub(crate) enum StoreError {
     #[error("`{0}`: {1}")]
     Setting(&'static str, String),
-    /// A store of Java's own.
-    #[error("{0} is in Java's own format, which only Java reads: convert it with `{1}`")]
-    Java(String, String),
+    /// The path of the store, and the command that converts it.
+    #[error("{0} has keys in Java's JCEKS format, which is not supported: convert it with `{1}`")]
+    Jceks(String, String),
 }
 
-/// The first bytes of Java's formats.
-const JAVA: &[&[u8]] = &[&[0xfe, 0xed, 0xfe, 0xed], &[0xce, 0xce, 0xce, 0xce]];
+type Certificates = Vec<CertificateDer<'static>>;
 
-/// Reads this side's own key. None: it has none. It blocks.
-pub(crate) fn identity(settings: &SslSettings) -> Result<Option<Identity>, StoreError> {
-    let store = &settings.key_store;
-    if let Some(key) = &store.key.0 {
-        let wrong = |why| StoreError::Setting("ssl.keystore.key", why);
-        let key = pem::private_key(key, settings.key_password.0.as_deref()).map_err(wrong)?;
-        const CHAIN: &str = "ssl.keystore.certificate.chain";
-        let missing = || StoreError::Setting(CHAIN, "the key's certificate is not set".to_owned());
-        let chain = store.certificates.0.as_ref().ok_or_else(missing)?;
-        let chain = pem::certificates(chain).map_err(|why| StoreError::Setting(CHAIN, why))?;
-        return Ok(Some(Identity { key, chain }));
-    }
-    const LOCATION: &str = "ssl.keystore.location";
-    let Some(location) = &store.location else { return Ok(None) };
-    let wrong = |why: String| StoreError::Setting(LOCATION, format!("{}: {why}", location.display()));
-    let password = settings.key_password.0.as_deref();
-    match content(location, LOCATION)? {
-        Content::Pem(text) => {
-            let key = pem::private_key(&text, password.or(store.password.0.as_deref())).map_err(wrong)?;
-            Ok(Some(Identity { key, chain: pem::certificates(&text).map_err(wrong)? }))
-        }
-        Content::Pkcs12(bytes) => {
-            let archive = archive(&bytes, store, "ssl.keystore.password").map_err(wrong)?;
-            entry(&archive).map(Some).map_err(wrong)
-        }
-    }
-}
-
-/// Reads whom this side trusts. None: nobody is named. It blocks.
-pub(crate) fn trusted(settings: &SslSettings) -> Result<Option<Vec<CertificateDer<'static>>>, StoreError> {
-    let store = &settings.trust_store;
-    if let Some(text) = &store.certificates.0 {
-        let wrong = |why| StoreError::Setting("ssl.truststore.certificates", why);
-        return pem::certificates(text).map(Some).map_err(wrong);
-    }
-    const LOCATION: &str = "ssl.truststore.location";
-    let Some(location) = &store.location else { return Ok(None) };
-    let wrong = |why: String| StoreError::Setting(LOCATION, format!("{}: {why}", location.display()));
-    let found: Vec<CertificateDer<'static>> = match content(location, LOCATION)? {
-        Content::Pem(text) => pem::certificates(&text).map_err(wrong)?,
-        Content::Pkcs12(bytes) => {
-            let archive = archive(&bytes, store, "ssl.truststore.password").map_err(wrong)?;
-            let certificates = archive.certs.iter().map(|it| it.cert.as_der().to_vec().into());
-            certificates.collect()
-        }
-    };
-    if found.is_empty() { Err(wrong("there is no certificate in it".to_owned())) } else { Ok(Some(found)) }
+/// A store's file, and the setting that names it.
+struct StoreFile<'a> {
+    setting: &'static str,
+    path: &'a Path,
 }
 
 enum Content {
     Pem(String),
     Pkcs12(Vec<u8>),
+    Java(Vec<u8>),
+    Der(Certificates),
 }
 
-#[allow(clippy::disallowed_methods, reason = "keys lie wherever their owner put them, in no data directory")]
-fn content(location: &Path, setting: &'static str) -> Result<Content, StoreError> {
-    let path = location.display().to_string();
-    let wrong = |why: &str| StoreError::Setting(setting, format!("{path}: {why}"));
-    let bytes = std::fs::read(location).map_err(|error| wrong(&error.to_string()))?;
-    if JAVA.iter().any(|magic| bytes.starts_with(magic)) {
-        let plain = path.rsplit_once('.').filter(|(_, end)| !end.contains('/')).map_or(&*path, |(it, _)| it);
-        let command = format!(
-            "keytool -importkeystore -srckeystore {path} -destkeystore {plain}.p12 -deststoretype PKCS12"
-        );
-        return Err(StoreError::Java(path, command));
-    }
-    const DER_SEQUENCE: u8 = 0x30;
-    match String::from_utf8(bytes) {
-        Ok(text) if text.contains("-----BEGIN ") => Ok(Content::Pem(text)),
-        Err(bytes) if bytes.as_bytes().first() == Some(&DER_SEQUENCE) => {
-            Ok(Content::Pkcs12(bytes.into_bytes()))
+/// What becomes of the certificates that do not belong to the chain of a key.
+#[derive(PartialEq)]
+enum Unrelated {
+    /// Somebody put them beside the key: they may be cross-signed CAs that some peers need.
+    Sent,
+    /// They are other entries of the store.
+    Dropped,
+}
+
+const KEY: &str = "ssl.keystore.key";
+const CHAIN: &str = "ssl.keystore.certificate.chain";
+const KEY_STORE: &str = "ssl.keystore.location";
+const CERTIFICATES: &str = "ssl.truststore.certificates";
+const TRUST_STORE: &str = "ssl.truststore.location";
+
+/// Reads this side's own key with its certificate chain. None: it has none. It blocks.
+pub(crate) fn identity(settings: &SslSettings) -> Result<Option<CertifiedKey>, StoreError> {
+    let store = &settings.key_store;
+    match (&store.key.0, &store.certificates.0, &store.location) {
+        (None, None, None) => Ok(None),
+        (None, None, Some(path)) => StoreFile { setting: KEY_STORE, path }.identity(settings).map(Some),
+        (Some(key), Some(chain), None) => {
+            let chain = pem::certificates(chain).map_err(|why| StoreError::Setting(CHAIN, why))?;
+            let key = pem::private_key(key, settings.key_password.0.as_deref());
+            certified(key, &chain, Unrelated::Sent).map(Some).map_err(|why| StoreError::Setting(KEY, why))
         }
-        _ => Err(wrong("it is neither PEM nor PKCS12")),
+        (Some(_), _, Some(_)) => Err(ambiguous(KEY, KEY_STORE)),
+        (Some(_), None, None) => {
+            Err(StoreError::Setting(CHAIN, "the key's certificate is not set".to_owned()))
+        }
+        (None, Some(_), _) => Err(StoreError::Setting(CHAIN, format!("it needs its key in `{KEY}`"))),
     }
 }
 
-fn archive(bytes: &[u8], store: &Store, setting: &str) -> Result<Pkcs12Archive, String> {
-    let password = store.password.0.as_deref();
-    Pkcs12Archive::from_pkcs12(bytes, password.unwrap_or_default()).map_err(|error| match password {
-        Some(_) => format!("it cannot be opened ({error}): is `{setting}` right?"),
-        None => format!("it cannot be opened ({error}): set `{setting}`"),
-    })
-}
-
-/// The first key, with its certificate and those that vouch for it.
-fn entry(archive: &Pkcs12Archive) -> Result<Identity, String> {
-    let key = archive.keys.first().ok_or("there is no private key in it")?;
-    let is_its_own = |it: &&p12_keystore::CertificateBag| {
-        key.local_key_id.is_some()
-            && it.local_key_id.as_deref() == key.local_key_id.as_ref().map(AsRef::as_ref)
+/// Reads the certificates by which clients or servers are trusted. None: no trust store is set. It blocks.
+pub(crate) fn trusted(settings: &SslSettings, purpose: Purpose) -> Result<Option<Certificates>, StoreError> {
+    let store = &settings.trust_store;
+    let (setting, found) = match (&store.certificates.0, &store.location) {
+        (None, None) => return Ok(None),
+        (Some(_), Some(_)) => return Err(ambiguous(CERTIFICATES, TRUST_STORE)),
+        (Some(text), None) => {
+            (CERTIFICATES, pem::trusted(text, purpose).map_err(|why| StoreError::Setting(CERTIFICATES, why))?)
+        }
+        (None, Some(path)) => {
+            let file = StoreFile { setting: TRUST_STORE, path };
+            (TRUST_STORE, file.trusted(store.password.0.as_deref(), purpose)?)
+        }
     };
-    let own = archive.certs.iter().find(is_its_own).or_else(|| archive.certs.first());
-    let mut last = &own.ok_or("there is no certificate in it")?.cert;
-    let mut chain = vec![last];
-    while let Some(issuer) = archive.certs.iter().map(|it| &it.cert).find(|it| it.subject() == last.issuer())
-        && !chain.contains(&issuer)
-    {
-        chain.push(issuer);
-        last = issuer;
+    if found.is_empty() {
+        return Err(StoreError::Setting(setting, "there is no trusted certificate in it".to_owned()));
     }
-    let chain = chain.into_iter().map(|it| it.as_der().to_vec().into()).collect();
-    Ok(Identity { key: PrivatePkcs8KeyDer::from(key.key.as_der().to_vec()).into(), chain })
+    Ok(Some(found))
+}
+
+/// Kafka refuses this, too. Whichever lost might be the one that was meant to restrict.
+fn ambiguous(setting: &'static str, other: &str) -> StoreError {
+    StoreError::Setting(setting, format!("`{other}` is set as well: remove one of them"))
+}
+
+impl StoreFile<'_> {
+    fn identity(&self, settings: &SslSettings) -> Result<CertifiedKey, StoreError> {
+        let password = settings.key_store.password.0.as_deref();
+        let key_password = settings.key_password.0.as_deref().or(password);
+        let identity = match self.read()? {
+            Content::Pem(text) => pem::certificates(&text)
+                .and_then(|chain| certified(pem::private_key(&text, key_password), &chain, Unrelated::Sent)),
+            Content::Pkcs12(bytes) => pkcs12::key_entry(&bytes, password)
+                .and_then(|(key, chain)| certified(Ok(key), &chain, Unrelated::Dropped)),
+            Content::Java(bytes) => {
+                let store = JavaStore::parse(&bytes, password);
+                let store = store.map_err(|error| self.java_error(&error, "ssl.keystore.password"))?;
+                let entry = store.keys.first().ok_or_else(|| self.error("there is no private key in it"))?;
+                let key = entry.decrypt(key_password.unwrap_or_default());
+                let key = key.map_err(|error| self.java_error(&error, "ssl.key.password"))?;
+                certified(Ok(key), &entry.chain, Unrelated::Sent)
+            }
+            Content::Der(_) => Err("it is a certificate in DER, without a private key".to_owned()),
+        };
+        identity.map_err(|why| self.error(&why))
+    }
+
+    fn trusted(&self, password: Option<&str>, purpose: Purpose) -> Result<Certificates, StoreError> {
+        match self.read()? {
+            Content::Pem(text) => pem::trusted(&text, purpose).map_err(|why| self.error(&why)),
+            Content::Pkcs12(bytes) => pkcs12::trusted(&bytes, password).map_err(|why| self.error(&why)),
+            Content::Java(bytes) => {
+                let store = JavaStore::parse(&bytes, password);
+                let store = store.map_err(|error| self.java_error(&error, "ssl.truststore.password"))?;
+                // As in Java: a key's own certificate, but not the rest of its chain.
+                let own = store.keys.into_iter().filter_map(|entry| entry.chain.into_iter().next());
+                Ok(store.trusted.into_iter().chain(own).collect())
+            }
+            Content::Der(certificates) => Ok(certificates),
+        }
+    }
+
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "keys are wherever their owner put them, in no data directory"
+    )]
+    fn read(&self) -> Result<Content, StoreError> {
+        const PKCS7_SIGNED_DATA: &str = "1.2.840.113549.1.7.2";
+        const SEQUENCE: u8 = 0x30;
+        let bytes = std::fs::read(self.path).map_err(|error| self.error(&error.to_string()))?;
+        if JavaStore::is_format_of(&bytes) {
+            return Ok(Content::Java(bytes));
+        }
+        // Comments around PEM may be in any encoding.
+        let text = String::from_utf8_lossy(&bytes);
+        if text.contains("-----BEGIN ") {
+            return Ok(Content::Pem(text.into_owned()));
+        }
+        if let Some(certificates) = der_certificates(&bytes) {
+            return Ok(Content::Der(certificates));
+        }
+        if pkcs8::oids(&bytes, 1) == [PKCS7_SIGNED_DATA] {
+            let command = "openssl pkcs7 -inform DER -print_certs -in FILE -out NEW.pem";
+            return Err(self.error(&format!("PKCS7 is not supported: convert it with `{command}`")));
+        }
+        if pkcs8::is_private_key(&bytes) {
+            let command = "openssl pkey -inform DER -in FILE -out NEW.pem";
+            return Err(
+                self.error(&format!("it is a bare key in DER: run `{command}` and append the certificate"))
+            );
+        }
+        if bytes.first() == Some(&SEQUENCE) {
+            return Ok(Content::Pkcs12(bytes));
+        }
+        Err(self.error("it is neither PEM nor PKCS12 nor JKS"))
+    }
+
+    fn java_error(&self, error: &JksError, password_setting: &str) -> StoreError {
+        match error {
+            JksError::Damaged => self.error("it is a damaged or truncated Java key store"),
+            JksError::Password => self.error(&format!("it cannot be opened: is `{password_setting}` right?")),
+            JksError::Jceks => {
+                let (path, converted) = (self.path.display(), self.path.with_extension("p12"));
+                let command = format!(
+                    "keytool -importkeystore -srckeystore {path} -srcstoretype JCEKS -destkeystore {} \
+                     -deststoretype PKCS12",
+                    converted.display()
+                );
+                StoreError::Jceks(path.to_string(), command)
+            }
+        }
+    }
+
+    fn error(&self, why: &str) -> StoreError {
+        StoreError::Setting(self.setting, format!("{}: {why}", self.path.display()))
+    }
+}
+
+/// None unless `bytes` are one or more certificates in DER.
+fn der_certificates(mut bytes: &[u8]) -> Option<Certificates> {
+    let mut certificates = Vec::new();
+    while certificates.is_empty() || !bytes.is_empty() {
+        let (rest, _) = Any::from_der(bytes).ok()?;
+        certificates.push(Certificate::parse(&bytes[..bytes.len() - rest.len()])?.der);
+        bytes = rest;
+    }
+    Some(certificates)
+}
+
+/// Pairs a key with its certificate, and puts the chain in the order that TLS wants.
+fn certified(
+    key: Result<PrivateKeyDer<'static>, String>,
+    certificates: &[CertificateDer<'_>],
+    unrelated: Unrelated,
+) -> Result<CertifiedKey, String> {
+    let certificates: Option<Vec<_>> = certificates.iter().map(|it| Certificate::parse(it)).collect();
+    let mut certificates = certificates.ok_or("one of its certificates is damaged")?;
+    let leaf = certificates.iter().find(|it| !it.fields().is_ca()).or(certificates.first());
+    let leaf = leaf.ok_or("there is no certificate in it")?;
+    // A key of an unsupported type fails in many ways; its certificate tells which type that is.
+    let explain = |why: String| leaf.check_handshake_key().err().unwrap_or(why);
+    let key = any_supported_type(&key.map_err(explain)?).map_err(|_| {
+        explain("its private key is damaged, or does not belong to its certificate".to_owned())
+    })?;
+    let own = certificates.iter().position(|it| it.is_for(&*key));
+    let own =
+        own.ok_or_else(|| explain(format!("its private key does not belong to {leaf} or any other in it")))?;
+    let mut chain = vec![certificates.remove(own)];
+    while let Some(last) = chain.last()
+        && let Some(issuer) = certificates.iter().position(|it| last.x509.names_as_issuer(&it.x509))
+    {
+        let issuer = certificates.remove(issuer);
+        if chain.iter().all(|it| it.der != issuer.der) {
+            chain.push(issuer);
+        }
+    }
+    if unrelated == Unrelated::Sent {
+        chain.append(&mut certificates);
+    }
+    Ok(CertifiedKey::new(chain.into_iter().map(|it| it.der).collect(), key))
 }
 
 #[cfg(test)]
@@ -137,7 +239,7 @@ mod tests {
     use std::path::PathBuf;
 
     use super::*;
-    use crate::transport::settings::Secret;
+    use crate::transport::settings::{Secret, Store};
     use crate::transport::{sides, subject};
 
     fn file(name: &str) -> PathBuf {
@@ -159,10 +261,18 @@ mod tests {
             ("server_encrypted.pem", Some("geheim"), None),
             ("server.p12", Some("changeit"), None),
             ("server_old.p12", Some("changeit"), None),
+            ("server.jks", Some("changeit"), None),
+            ("formats/server_ber.p12", Some("changeit"), None),
+            ("formats/server_rc4.p12", Some("changeit"), None),
+            ("formats/server_key_password.jks", Some("changeit"), Some("geheim")),
+            ("formats/server_3des.pem", None, Some("geheim")),
+            ("formats/server_rc4.pem", None, Some("geheim")),
+            ("formats/server_sha512.pem", None, Some("geheim")),
+            ("formats/server_scrypt.pem", None, Some("geheim")),
         ] {
             let settings = settings(name, store, key);
             let identity = identity(&settings).unwrap().unwrap();
-            assert_eq!(subject(&identity.chain[0]).unwrap(), "CN=localhost,O=Mill,C=DE", "{name}");
+            assert_eq!(subject(&identity.cert[0]).unwrap(), "CN=localhost,O=Mill,C=DE", "{name}");
             assert!(sides::server(&settings).is_ok(), "{name}");
         }
     }
@@ -170,7 +280,22 @@ mod tests {
     #[test]
     fn what_cannot_be_read_is_told_with_its_remedy() {
         for (name, store, key, why) in [
-            ("server.jks", Some("changeit"), None, "keytool -importkeystore -srckeystore"),
+            ("formats/server.jceks", Some("changeit"), None, "keytool -importkeystore -srckeystore"),
+            ("server.jks", Some("wrong"), None, "is `ssl.keystore.password` right?"),
+            ("formats/server_key_password.jks", Some("changeit"), None, "is `ssl.key.password` right?"),
+            ("formats/server_3des.pem", None, Some("wrong"), "is `ssl.key.password` right?"),
+            (
+                "formats/server_md5.pem",
+                None,
+                Some("geheim"),
+                "(PBE-MD5-DES) is not supported: convert the key",
+            ),
+            ("formats/mismatch.pem", None, None, "its private key does not belong to certificate"),
+            ("formats/rsa_1024.pem", None, None, "is RSA with 1024 bits"),
+            ("formats/rsa_pss.pem", None, None, "is RSASSA-PSS"),
+            ("formats/secp256k1.pem", None, None, "is EC on secp256k1"),
+            ("formats/ed448.pem", None, None, "is Ed448"),
+            ("formats/ca.p7b", None, None, "openssl pkcs7 -inform DER"),
             ("server.p12", Some("wrong"), None, "is `ssl.keystore.password` right?"),
             ("server.p12", None, None, "set `ssl.keystore.password`"),
             ("server_encrypted.pem", None, Some("wrong"), "is `ssl.key.password` right?"),
@@ -199,8 +324,8 @@ mod tests {
         // As Apache Kafka on Java names her.
         let named =
             "1.2.840.113549.1.9.1=#1611616c696365406578616d706c652e6f7267,CN=alice,O=Mill\\, Inc,C=DE";
-        assert_eq!(subject(&identity.chain[0]).unwrap(), named);
-        assert_eq!(trusted(&settings).unwrap().unwrap(), identity.chain);
+        assert_eq!(subject(&identity.cert[0]).unwrap(), named);
+        assert_eq!(trusted(&settings, Purpose::Client).unwrap().unwrap(), identity.cert);
         assert!(!format!("{settings:?}").contains("PRIVATE"));
     }
 }

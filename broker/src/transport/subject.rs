@@ -4,11 +4,9 @@ use std::fmt::Write;
 
 use rustls::pki_types::CertificateDer;
 use x509_parser::certificate::X509Certificate;
-use x509_parser::der_parser::asn1_rs::Tag;
+use x509_parser::der_parser::asn1_rs::{Tag, ToDer};
 use x509_parser::prelude::FromDer;
-use x509_parser::x509::AttributeTypeAndValue;
-
-use super::der::tagged;
+use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
 /// RFC 2253's own names; others are written as numbers.
 const KEYWORDS: &[(&str, &str)] = &[
@@ -26,13 +24,23 @@ const KEYWORDS: &[(&str, &str)] = &[
 /// `CN=eve,O=Mill\, Inc,C=DE`: the last part first.
 pub(crate) fn subject(certificate: &CertificateDer<'_>) -> Result<String, String> {
     let (_, certificate) = X509Certificate::from_der(certificate).map_err(|error| error.to_string())?;
-    let parts = certificate.subject().iter_rdn().map(|part| {
+    Ok(distinguished_name(certificate.subject()))
+}
+
+pub(super) fn distinguished_name(name: &X509Name<'_>) -> String {
+    let parts = name.iter_rdn().map(|part| {
         let pairs: Vec<String> = part.iter().map(pair).collect();
         pairs.join("+")
     });
     let mut parts: Vec<String> = parts.collect();
     parts.reverse();
-    Ok(parts.join(","))
+    parts.join(",")
+}
+
+/// The most specific one, if there are several.
+pub(super) fn common_name(name: &X509Name<'_>) -> Option<String> {
+    let value = name.iter_common_name().last()?.attr_value();
+    text(value.tag(), value.data)
 }
 
 fn pair(attribute: &AttributeTypeAndValue<'_>) -> String {
@@ -43,7 +51,7 @@ fn pair(attribute: &AttributeTypeAndValue<'_>) -> String {
         return format!("{keyword}={}", escaped(&text));
     }
     let mut pair = format!("{number}=#");
-    for byte in tagged(value.tag().0 as u8, value.data) {
+    for byte in value.to_der_vec().expect("a vector takes all") {
         write!(pair, "{byte:02x}").expect("a text takes all");
     }
     pair

@@ -12,11 +12,14 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use reactor::{Conn, Socket, host};
 use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::Acceptor;
 use rustls::{ClientConfig, ContentType, ServerConfig};
 use storage::disk::{Class, LocalFuture};
 
-use self::handshake::Handshake;
+use self::handshake::{Handshake, MESSAGE_BYTES_MAX};
 use self::records::{RECORD_BYTES_MAX, Records};
+use super::failure::explain;
+use super::sides::ServerSide;
 use crate::patience::within;
 use crate::promise::aside_promptly;
 
@@ -50,7 +53,7 @@ pub(crate) struct Session {
 
 impl Tls {
     /// As the one that was connected to.
-    pub(crate) async fn accept(under: Rc<dyn Conn>, config: Arc<ServerConfig>) -> io::Result<Rc<Self>> {
+    pub(crate) async fn accept(under: Rc<dyn Conn>, side: Arc<ServerSide>) -> io::Result<Rc<Self>> {
         let mut heard = BytesMut::new();
         hear_more(&*under, &mut heard).await?;
         if ContentType::from(heard[0]) != ContentType::Handshake {
@@ -58,6 +61,7 @@ impl Tls {
                 "the client does not speak TLS: its `security.protocol` must say so",
             ));
         }
+        let config = choose_config(&*under, &side, &mut heard).await?;
         let handshake = Handshake::server(config).map_err(io::Error::other)?;
         Self::shake_hands(under, Box::new(handshake), heard).await
     }
@@ -87,7 +91,7 @@ impl Tls {
             })
             .await;
             let written = under.write(&[said.into()]).await;
-            outcome.map_err(io::Error::other).and(written)?;
+            outcome.map_err(|error| io::Error::other(explain(&error))).and(written)?;
             if handshake.is_over() {
                 break;
             }
@@ -143,6 +147,30 @@ impl Tls {
         }
         Ok(sealed)
     }
+}
+
+/// Reads until the ClientHello is complete, and leaves it in `heard`. A malformed one is left to the handshake,
+/// which sends the alert.
+async fn choose_config(
+    under: &dyn Conn,
+    side: &ServerSide,
+    heard: &mut BytesMut,
+) -> io::Result<Arc<ServerConfig>> {
+    let mut acceptor = Box::<Acceptor>::default();
+    let mut fed_bytes = 0;
+    while fed_bytes <= MESSAGE_BYTES_MAX {
+        if fed_bytes == heard.len() {
+            hear_more(under, heard).await?;
+        }
+        let Ok(bytes @ 1..) = acceptor.read_tls(&mut &heard[fed_bytes..]) else { break };
+        fed_bytes += bytes;
+        match acceptor.accept() {
+            Ok(Some(accepted)) => return Ok(side.config_for(&accepted.client_hello())),
+            Ok(None) => {}
+            Err(_) => break,
+        }
+    }
+    Ok(side.usual.clone())
 }
 
 async fn hear_more(under: &dyn Conn, heard: &mut BytesMut) -> io::Result<()> {

@@ -1,93 +1,67 @@
-//! Whom a side trusts. As in Java, a certificate that lies in the trust store itself is trusted without anybody vouching for it:
-//! half of all test clusters are built of such.
+//! How rustls verifies the other side: its certificate, and its signature on the handshake.
 
-use std::sync::Arc;
-
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::WebPkiClientVerifier;
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerMisbehaved, SignatureScheme,
 };
+use webpki::RawPublicKeyEntity;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
+use super::chain::TrustStore;
+use super::failure::rejection;
+use super::host_name;
 use super::settings::ClientAuth;
-
-type Certificates = Vec<CertificateDer<'static>>;
 
 /// What a server asks of its clients.
 #[derive(Debug)]
 pub(super) struct Clients {
-    trusted: Certificates,
-    by_issuer: Arc<dyn ClientCertVerifier>,
+    store: TrustStore,
+    /// Sent to clients, which choose their certificate by them.
+    subjects: Vec<DistinguishedName>,
+    auth: ClientAuth,
+    signatures: Signatures,
 }
 
 /// What a client asks of its server.
 #[derive(Debug)]
 pub(super) struct Servers {
-    trusted: Certificates,
-    by_issuer: Arc<WebPkiServerVerifier>,
+    store: TrustStore,
     checks_host_name: bool,
+    signatures: Signatures,
 }
 
+/// Verifies handshake signatures by the bare public key, because rustls parses only version 3 of X.509.
+#[derive(Debug)]
+struct Signatures(WebPkiSupportedAlgorithms);
+
 impl Clients {
-    pub(super) fn new(
-        trusted: Certificates,
-        auth: ClientAuth,
-        provider: Arc<CryptoProvider>,
-    ) -> Result<Self, String> {
-        let builder = WebPkiClientVerifier::builder_with_provider(roots(&trusted), provider);
-        let builder = if auth == ClientAuth::Required { builder } else { builder.allow_unauthenticated() };
-        let by_issuer = builder.build().map_err(|error| error.to_string())?;
-        Ok(Self { trusted, by_issuer })
+    pub(super) fn new(store: TrustStore, auth: ClientAuth, algorithms: WebPkiSupportedAlgorithms) -> Self {
+        let subjects = store.certificates().iter().map(|it| it.fields().subject().as_raw().to_vec().into());
+        Self { subjects: subjects.collect(), store, auth, signatures: Signatures(algorithms) }
     }
 }
 
 impl Servers {
     pub(super) fn new(
-        trusted: Certificates,
+        store: TrustStore,
         checks_host_name: bool,
-        provider: Arc<CryptoProvider>,
-    ) -> Result<Self, String> {
-        let builder = WebPkiServerVerifier::builder_with_provider(roots(&trusted), provider);
-        let by_issuer = builder.build().map_err(|error| error.to_string())?;
-        Ok(Self { trusted, by_issuer, checks_host_name })
+        algorithms: WebPkiSupportedAlgorithms,
+    ) -> Self {
+        Self { store, checks_host_name, signatures: Signatures(algorithms) }
     }
-}
-
-fn roots(trusted: &Certificates) -> Arc<RootCertStore> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(trusted.iter().cloned());
-    Arc::new(roots)
-}
-
-/// Whether a certificate lies in the trust store, holds today, and may be used by this kind of side.
-fn is_known(
-    trusted: &Certificates,
-    certificate: &CertificateDer<'_>,
-    now: UnixTime,
-    may: fn(&x509_parser::extensions::ExtendedKeyUsage<'_>) -> bool,
-) -> bool {
-    let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return false };
-    let validity = parsed.validity();
-    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    let holds = (validity.not_before.timestamp()..=validity.not_after.timestamp()).contains(&now);
-    let usage = parsed.extended_key_usage();
-    let is_for_this = usage.is_ok_and(|usage| usage.is_none_or(|usage| usage.value.any || may(usage.value)));
-    holds && is_for_this && trusted.iter().any(|known| known.as_ref() == certificate.as_ref())
 }
 
 impl ClientCertVerifier for Clients {
     fn client_auth_mandatory(&self) -> bool {
-        self.by_issuer.client_auth_mandatory()
+        self.auth == ClientAuth::Required
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.by_issuer.root_hint_subjects()
+        &self.subjects
     }
 
     fn verify_client_cert(
@@ -96,13 +70,8 @@ impl ClientCertVerifier for Clients {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let verified = self.by_issuer.verify_client_cert(end_entity, intermediates, now);
-        match verified {
-            Err(_) if is_known(&self.trusted, end_entity, now, |usage| usage.client_auth) => {
-                Ok(ClientCertVerified::assertion())
-            }
-            verified => verified,
-        }
+        self.store.verify(end_entity, intermediates, now).map_err(rejection)?;
+        Ok(ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -111,7 +80,7 @@ impl ClientCertVerifier for Clients {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.by_issuer.verify_tls12_signature(message, cert, dss)
+        self.signatures.verify_tls12(message, cert, dss)
     }
 
     fn verify_tls13_signature(
@@ -120,11 +89,11 @@ impl ClientCertVerifier for Clients {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.by_issuer.verify_tls13_signature(message, cert, dss)
+        self.signatures.verify_tls13(message, cert, dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.by_issuer.supported_verify_schemes()
+        self.signatures.schemes()
     }
 }
 
@@ -134,28 +103,14 @@ impl ServerCertVerifier for Servers {
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
+        _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        use CertificateError::{NotValidForName, NotValidForNameContext};
-        let verified =
-            self.by_issuer.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
-        match verified {
-            // The name is looked at last: whoever vouches for the certificate is trusted.
-            Err(Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }))
-                if !self.checks_host_name =>
-            {
-                Ok(ServerCertVerified::assertion())
-            }
-            Err(error) if is_known(&self.trusted, end_entity, now, |usage| usage.server_auth) => {
-                if !self.checks_host_name || is_named(end_entity, server_name) {
-                    Ok(ServerCertVerified::assertion())
-                } else {
-                    Err(error)
-                }
-            }
-            verified => verified,
+        let verified = self.store.verify(end_entity, intermediates, now).map_err(rejection)?;
+        if self.checks_host_name {
+            host_name::check(&verified, server_name).map_err(rejection)?;
         }
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -164,7 +119,7 @@ impl ServerCertVerifier for Servers {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.by_issuer.verify_tls12_signature(message, cert, dss)
+        self.signatures.verify_tls12(message, cert, dss)
     }
 
     fn verify_tls13_signature(
@@ -173,15 +128,52 @@ impl ServerCertVerifier for Servers {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.by_issuer.verify_tls13_signature(message, cert, dss)
+        self.signatures.verify_tls13(message, cert, dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.by_issuer.supported_verify_schemes()
+        self.signatures.schemes()
     }
 }
 
-fn is_named(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
-    let Ok(parsed) = rustls::server::ParsedCertificate::try_from(certificate) else { return false };
-    rustls::client::verify_server_name(&parsed, name).is_ok()
+impl Signatures {
+    /// Without ML-DSA, whose certificates are not accepted.
+    fn schemes(&self) -> Vec<SignatureScheme> {
+        use SignatureScheme::{ML_DSA_44, ML_DSA_65, ML_DSA_87};
+        let mut schemes = self.0.supported_schemes();
+        schemes.retain(|scheme| !matches!(scheme, ML_DSA_44 | ML_DSA_65 | ML_DSA_87));
+        schemes
+    }
+
+    /// In TLS 1.2 a scheme does not name the curve, so it stands for several algorithms.
+    fn verify_tls12(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let found = self.0.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
+        let (_, algorithms) = found.ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
+        let key = public_key(certificate)?;
+        let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
+        if algorithms.iter().any(|it| key.verify_signature(*it, message, signed.signature()).is_ok()) {
+            Ok(HandshakeSignatureValid::assertion())
+        } else {
+            Err(CertificateError::BadSignature.into())
+        }
+    }
+
+    fn verify_tls13(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature_with_raw_key(message, &public_key(certificate)?, signed, &self.0)
+    }
+}
+
+fn public_key<'a>(certificate: &'a CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDer<'a>, Error> {
+    let (_, fields) = X509Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    Ok(fields.tbs_certificate.subject_pki.raw.into())
 }

@@ -1,5 +1,4 @@
 //! Keys that change: towards other nodes, and across a restart.
-#![allow(deprecated, reason = "the provider that the broker has, too")]
 
 use std::fs::{self, File};
 use std::net::TcpListener;

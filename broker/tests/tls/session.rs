@@ -1,5 +1,4 @@
 //! TLS as a test speaks it, step by step.
-#![allow(deprecated, reason = "the provider that the broker has, too")]
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;

@@ -13,6 +13,7 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use super::{ClientError, bearer};
 use crate::config::client_properties;
 use crate::config::sasl::{ClientLogin, Mechanism};
+use crate::transport::failure::explain_io;
 use crate::transport::settings::SslSettings;
 use crate::transport::sides;
 
@@ -77,7 +78,7 @@ impl Read for Stream {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         match self {
             Self::Plain(stream) => stream.read(into),
-            Self::Encrypted(stream) => stream.read(into),
+            Self::Encrypted(stream) => stream.read(into).map_err(explain_io),
         }
     }
 }
@@ -86,14 +87,14 @@ impl Write for Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Plain(stream) => stream.write(bytes),
-            Self::Encrypted(stream) => stream.write(bytes),
+            Self::Encrypted(stream) => stream.write(bytes).map_err(explain_io),
         }
     }
 
     fn flush(&mut self) -> io::Result<()> {
         match self {
             Self::Plain(stream) => stream.flush(),
-            Self::Encrypted(stream) => stream.flush(),
+            Self::Encrypted(stream) => stream.flush().map_err(explain_io),
         }
     }
 }

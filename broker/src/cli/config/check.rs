@@ -6,11 +6,12 @@ use crate::cli::failure::Failure;
 use crate::cli::output::Output;
 use crate::cli::start;
 use crate::config::CommandLine;
+use crate::server::keys;
 
 #[derive(clap::Args)]
 #[command(
     after_help = "MILLSTREAM_ variables and --set count as they do for `millstream start`. Ends with 1 if a broker would \
-not start with this.
+not start with this. Key stores, trust stores and keytabs are opened, so run it as a user who may read them.
 
 Examples:
   millstream config check /etc/millstream/broker.toml
@@ -27,7 +28,8 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let command_line = CommandLine { settings: arguments.settings.clone(), ..CommandLine::default() };
-    let config = start::configured(Some(&arguments.file), &command_line).map_err(Failure::failed)?;
+    let mut config = start::configured(Some(&arguments.file), &command_line).map_err(Failure::failed)?;
+    let keys = keys::check(&mut config);
     let mut output = Output::stdout();
     for note in &config.notes {
         output.line(&format!("note: {note}"))?;
@@ -35,6 +37,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     for warning in &config.warnings {
         output.line(&format!("warning: {warning}"))?;
     }
+    output.flush()?;
+    keys.map_err(|error| Failure::failed(error.to_string()))?;
     output.line(&format!("{} is fine", arguments.file.display()))?;
     output.flush()
 }

@@ -16,6 +16,7 @@ use crate::config::{Config, HTTP, broker_settings};
 use crate::patience::within;
 use crate::promise::aside;
 use crate::shard::keys::{TRUST_STORES, settings_towards_clients, ssl_settings};
+use crate::transport::certificate::Purpose;
 use crate::transport::key::Key;
 use crate::transport::stores::{self, StoreError};
 
@@ -110,7 +111,7 @@ fn load(config: &Config, values: &Values, name: &str) -> Result<(), StoreError> 
     };
     // A server reads its trust store only if it asks for certificates; a broker needs it to reach others.
     if values.is_given_for(name, TRUST_STORES[0]) || values.is_given_for(name, TRUST_STORES[1]) {
-        stores::trusted(&settings)?;
+        stores::trusted(&settings, Purpose::Client)?;
     }
     Key::of_server(settings).map(drop)
 }

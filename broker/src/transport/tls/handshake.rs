@@ -13,7 +13,7 @@ use rustls::{ClientConfig, CommonState, Error, InvalidMessage, PeerMisbehaved, S
 use super::records::{Records, Schedule, record_bytes};
 
 /// Of the records that one message lies in.
-const MESSAGE_BYTES_MAX: usize = 64 << 10;
+pub(super) const MESSAGE_BYTES_MAX: usize = 64 << 10;
 
 pub(super) struct Handshake {
     side: Side,

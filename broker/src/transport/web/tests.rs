@@ -28,8 +28,10 @@ fn fetch(client: &[(&str, &str)], response: &'static str) -> Result<Vec<u8>, Str
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     std::thread::spawn(move || {
-        let mut stream =
-            StreamOwned::new(ServerConnection::new(config).unwrap(), listener.accept().unwrap().0);
+        let mut stream = StreamOwned::new(
+            ServerConnection::new(config.usual.clone()).unwrap(),
+            listener.accept().unwrap().0,
+        );
         if BufReader::new(&mut stream).lines().map_while(Result::ok).any(|line| line.is_empty()) {
             stream.write_all(response.replace("PORT", &port.to_string()).as_bytes()).unwrap();
         }

@@ -34,6 +34,10 @@ fn settings(suite: &str, key: &str) -> SslSettings {
     SslSettings::of(said).unwrap()
 }
 
+fn server_config(settings: &SslSettings) -> Arc<ServerConfig> {
+    sides::server(settings).unwrap().usual.clone()
+}
+
 fn name() -> ServerName<'static> {
     "localhost".try_into().unwrap()
 }
@@ -47,7 +51,7 @@ struct Pair {
 
 impl Pair {
     fn serving(suite: &str) -> Self {
-        Self::served_by(sides::server(&settings(suite, "server.pem")).unwrap(), suite, usize::MAX)
+        Self::served_by(server_config(&settings(suite, "server.pem")), suite, usize::MAX)
     }
 
     fn served_by(server: Arc<ServerConfig>, suite: &str, packet_bytes: usize) -> Self {
@@ -59,7 +63,7 @@ impl Pair {
 
     fn calling(suite: &str) -> Self {
         let ours = Handshake::client(sides::client(&settings(suite, "alice.pem")).unwrap(), name());
-        let theirs = ServerConnection::new(sides::server(&settings(suite, "server.pem")).unwrap());
+        let theirs = ServerConnection::new(server_config(&settings(suite, "server.pem")));
         Self::after(ours.unwrap(), theirs.unwrap().into(), usize::MAX)
     }
 
@@ -151,13 +155,13 @@ fn a_handshake_may_come_in_small_records_and_byte_by_byte() {
     for (suite, packet_bytes) in [(TLS13, 1), (TLS12, 1), (TLS13, 97), (TLS12, 97)] {
         let mut asking = settings(suite, "server.pem");
         asking.client_auth = crate::transport::settings::ClientAuth::Required;
-        Pair::served_by(sides::server(&asking).unwrap(), suite, packet_bytes).talk();
+        Pair::served_by(server_config(&asking), suite, packet_bytes).talk();
     }
 }
 
 #[test]
 fn a_message_of_the_handshake_cannot_be_stretched_without_end() {
-    let mut ours = Handshake::server(sides::server(&settings(TLS13, "server.pem")).unwrap()).unwrap();
+    let mut ours = Handshake::server(server_config(&settings(TLS13, "server.pem"))).unwrap();
     let mut heard = BytesMut::from(&[22, 3, 3, 0, 4, 1, 0, 0xff, 0][..]);
     heard.extend([22, 3, 3, 0, 1, 0].repeat(11_000));
     assert!(ours.hear(&mut heard, &mut Vec::new()).is_err());
@@ -165,7 +169,7 @@ fn a_message_of_the_handshake_cannot_be_stretched_without_end() {
 
 #[test]
 fn a_ticket_brings_a_client_back_without_certificates() {
-    let server = sides::server(&settings(TLS13, "server.pem")).unwrap();
+    let server = server_config(&settings(TLS13, "server.pem"));
     let client = sides::client(&settings(TLS13, "alice.pem")).unwrap();
     for kind in [HandshakeKind::Full, HandshakeKind::Resumed] {
         let theirs = ServerConnection::new(server.clone()).unwrap().into();
@@ -178,7 +182,7 @@ fn a_ticket_brings_a_client_back_without_certificates() {
 #[test]
 fn no_changed_bit_goes_unnoticed() {
     for suite in [TLS13, TLS12] {
-        let server = sides::server(&settings(suite, "server.pem")).unwrap();
+        let server = server_config(&settings(suite, "server.pem"));
         let length = Pair::serving(suite).they_say(b"pay 1").len();
         for at in 0..length {
             let mut pair = Pair::served_by(server.clone(), suite, usize::MAX);

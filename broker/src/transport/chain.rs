@@ -1,0 +1,147 @@
+//! Whether a trust store vouches for a peer's certificate.
+//!
+//! AWS-LC validates paths, but tries only the first issuer whose name fits. That fails while a CA is replaced
+//! by one of the same name, so the candidate paths are listed here and validated one by one.
+
+use rustls::pki_types::{CertificateDer, UnixTime};
+
+use super::certificate::{Certificate, Purpose};
+
+#[derive(Debug)]
+pub(crate) struct TrustStore {
+    trusted: Vec<Certificate>,
+    purpose: Purpose,
+}
+
+/// A peer's certificate that the trust store vouches for.
+pub(crate) struct Verified {
+    pub(super) certificate: Certificate,
+    /// Whether a CA above it restricts the DNS names that it may have.
+    pub(super) has_dns_constraints: bool,
+}
+
+/// A depth-first search for a valid path.
+struct Search<'a> {
+    store: &'a TrustStore,
+    intermediates: &'a [Certificate],
+    now_s: i64,
+    steps_left: usize,
+    /// Why the paths tried so far are not valid.
+    reasons: Vec<String>,
+}
+
+/// Bounds the work that a peer can cause with certificates that name each other.
+const STEPS_MAX: usize = 32;
+const REASONS_MAX: usize = 3;
+
+impl TrustStore {
+    /// Certificates that cannot be parsed are left out: a system's trust store may have some.
+    pub(crate) fn new(certificates: &[CertificateDer<'_>], purpose: Purpose) -> Result<Self, String> {
+        let trusted: Vec<_> = certificates.iter().filter_map(|it| Certificate::parse(it)).collect();
+        if trusted.is_empty() {
+            return Err("the trust store has no certificate that can be parsed".to_owned());
+        }
+        Ok(Self { trusted, purpose })
+    }
+
+    pub(super) fn certificates(&self) -> &[Certificate] {
+        &self.trusted
+    }
+
+    pub(crate) fn verify(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<Verified, String> {
+        let certificate = Certificate::parse(leaf).ok_or("it is not a well-formed X.509 certificate")?;
+        let now_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+        certificate.check_validity(now_s)?;
+        certificate.check_handshake_key()?;
+        certificate.check_extended_key_usage(self.purpose)?;
+        // As in Java, a certificate in the trust store needs no issuer, and its keyUsage is not looked at.
+        if self.contains(leaf) {
+            return Ok(Verified { certificate, has_dns_constraints: false });
+        }
+        let intermediates = intermediates.iter().filter(|it| !self.contains(it));
+        let intermediates: Vec<_> = intermediates.filter_map(|it| Certificate::parse(it)).collect();
+        let mut search = Search {
+            store: self,
+            intermediates: &intermediates,
+            now_s,
+            steps_left: STEPS_MAX,
+            reasons: vec![],
+        };
+        let Some(path) = search.extend(&[&certificate]) else {
+            let unknown = || format!("the issuer of {certificate}, {}, is not trusted", certificate.issuer());
+            return Err(if search.reasons.is_empty() { unknown() } else { search.reasons.join("; ") });
+        };
+        let has_dns_constraints = path[1..].iter().any(|it| it.constrains_dns_names());
+        certificate.check_key_usage(self.purpose)?;
+        Ok(Verified { certificate, has_dns_constraints })
+    }
+
+    fn contains(&self, der: &[u8]) -> bool {
+        self.trusted.iter().any(|it| *it.der == *der)
+    }
+}
+
+impl<'a> Search<'a> {
+    /// A valid path from the leaf to a trust anchor that begins with `path`.
+    fn extend(&mut self, path: &[&'a Certificate]) -> Option<Vec<&'a Certificate>> {
+        let last = *path.last()?;
+        let is_issuer = |it: &&Certificate| last.x509.names_as_issuer(&it.x509);
+        let (store, intermediates) = (self.store, self.intermediates);
+        for anchor in store.trusted.iter().filter(is_issuer) {
+            self.steps_left = self.steps_left.checked_sub(1)?;
+            let whole = [path, &[anchor]].concat();
+            match self.check_issuers(&whole).and_then(|()| self.validate(&whole)) {
+                Ok(()) => return Some(whole),
+                Err(reason) if self.reasons.contains(&reason) || self.reasons.len() == REASONS_MAX => {}
+                Err(reason) => self.reasons.push(reason),
+            }
+        }
+        let is_new = |it: &&Certificate| path.iter().all(|used| used.der != it.der);
+        for issuer in intermediates.iter().filter(is_issuer).filter(is_new) {
+            self.steps_left = self.steps_left.checked_sub(1)?;
+            if let Some(whole) = self.extend(&[path, &[issuer]].concat()) {
+                return Some(whole);
+            }
+        }
+        None
+    }
+
+    /// The rules that path validation leaves to its caller.
+    fn check_issuers(&self, path: &[&Certificate]) -> Result<(), String> {
+        for link in path.windows(2) {
+            link[1].check_authority()?;
+            link[1].check_issuer_key()?;
+            link[0].check_signature_algorithm()?;
+        }
+        path[1..path.len() - 1].iter().try_for_each(|it| it.check_extended_key_usage(self.store.purpose))
+    }
+
+    fn validate(&self, path: &[&Certificate]) -> Result<(), String> {
+        let [leaf, intermediates @ .., anchor] = path else {
+            unreachable!("a path has a leaf and an anchor")
+        };
+        let intermediates: Vec<_> = intermediates.iter().map(|it| &it.x509).collect();
+        let validated = match leaf.x509.validate_path(&intermediates, &anchor.x509, self.now_s) {
+            // People give a CA and its certificates the same subject. Java accepts that; AWS-LC takes the leaf
+            // for self-signed. The signature is all that is left to check against such an anchor.
+            Err(error)
+                if error.is_leaf_self_issued()
+                    && intermediates.is_empty()
+                    && !anchor.has_name_constraints()
+                    && leaf.x509.is_signed_by(&anchor.x509) =>
+            {
+                leaf.x509.validate_path(&[], &leaf.x509, self.now_s)
+            }
+            validated => validated,
+        };
+        validated.map_err(|error| {
+            let offender = path.get(error.depth).unwrap_or(leaf);
+            format!("{offender}, issued by {}: {}", offender.issuer(), error.reason())
+        })
+    }
+}
