@@ -47,7 +47,7 @@ pub(crate) struct Versions {
     /// None: Produce adds the partition.
     add_partitions: Option<i16>,
     produce: i16,
-    /// From version 5 on it adds the group's partition, and no AddOffsetsToTxn is sent.
+    /// From version 5 on it adds the group's partition.
     offset_commit: i16,
     /// From version 5 on it raises the epoch.
     end: i16,
@@ -60,9 +60,10 @@ impl Versions {
             1 => Self { add_partitions: Some(3), produce: 9, offset_commit: 3, end: 3 },
             2 => Self { add_partitions: None, produce: 12, offset_commit: 5, end: 5 },
             _ => {
-                let (produce, add_partitions) = (one_of(&[9, 12]), one_of(&[3, 5]));
-                let add_partitions = (produce < 12).then_some(add_partitions);
-                Self { add_partitions, produce, offset_commit: one_of(&[3, 5]), end: one_of(&[4, 5]) }
+                let (produce, add_partitions, end) = (one_of(&[9, 12]), one_of(&[3, 5]), one_of(&[4, 5]));
+                // Kafka: without a new epoch, only AddPartitionsToTxn waits for the last transaction's markers.
+                let add_partitions = (produce < 12 || end < 5).then_some(add_partitions);
+                Self { add_partitions, produce, offset_commit: one_of(&[3, 5]), end }
             }
         }
     }
@@ -224,7 +225,7 @@ impl TransactionalProducer {
 
     async fn commit_offset(&mut self, committed_offset: i64) -> Option<()> {
         let (name, producer_id, producer_epoch) = (name_of(self.number), self.session.id, self.session.epoch);
-        if self.versions.offset_commit < 5 {
+        if self.versions.offset_commit < 5 || !self.versions.raises_epoch() {
             let (transactional_id, group_id) = (name.clone(), name.clone());
             let request = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id };
             self.ask(COORDINATOR, 3, &request, |it: &AddOffsetsToTxnResponse| it.error_code).await?;
@@ -267,7 +268,7 @@ impl TransactionalProducer {
             host().sleep(Duration::from_millis(self.random.below(1000))).await;
             // Kafka: without a new epoch no broker can tell a late request from one of the next transaction. Only a
             // Produce that adds no partition is refused then.
-            let is_verified = matches!(whom, Whom::Leader(_)) && self.versions.add_partitions.is_some();
+            let is_verified = matches!(whom, Whom::Leader(_)) && self.versions.produce < 12;
             if error.is_none() && !self.versions.raises_epoch() && !is_verified {
                 return None;
             }
