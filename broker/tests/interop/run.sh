@@ -2,7 +2,7 @@
 # Real clients against a broker.   run.sh [suite ...]     the suites are listed below; groups-* are consumer groups
 #
 # BOOTSTRAP      a running broker to test; otherwise MILLSTREAM_BIN is started. With neither, Apache Kafka is: that proves the suites.
-#                kill-nine, exactly-once, transform, chaos, swap, cluster, secure and dump-log start their own broker, so they need MILLSTREAM_BIN (or prove themselves on Kafka), and so do machine, telemetry and kerberos.
+#                kill-nine, exactly-once, transform, chaos, swap, cluster, secure and dump-log start their own broker, so they need MILLSTREAM_BIN (or prove themselves on Kafka), and so do disk-replacement, machine, telemetry and kerberos.
 # ROUNDS         how often kill-nine, exactly-once, transform and chaos kill brokers; how much happens to those of cluster
 # SEED           what they choose by
 # REQUIRE=1      a suite whose client cannot be had here is a failure, not skipped
@@ -19,7 +19,7 @@ pid=
 suites=("$@")
 [ $# -gt 0 ] || suites=(kcat confluent kafka-python aiokafka kafkajs platformatic java franz-go tools
   groups-java groups-confluent groups-kafka-python groups-aiokafka groups-kafkajs groups-franz-go groups-kcat groups-tools
-  streams transactions connect telemetry kerberos exactly-once transform kill-nine chaos swap cluster machine secure dump-log)
+  streams transactions connect telemetry kerberos exactly-once transform kill-nine chaos swap cluster disk-replacement machine secure dump-log)
 
 # Nobody waits for groups to form, and members of the new protocol are soon missed.
 quick=(group.initial.rebalance.delay.ms=0 group.consumer.{min.,}heartbeat.interval.ms=500 group.consumer.min.session.timeout.ms=6000 group.consumer.session.timeout.ms=10000 group.consumer.regex.refresh.interval.ms=10000)
@@ -105,7 +105,7 @@ needs() {
     groups-tools) has_class GroupTools ;;
     streams) has_class Streams ;;
     transactions) has_class Transactions ;;
-    exactly-once) has_class ExactlyOnce ;;
+    exactly-once | disk-replacement) has_class ExactlyOnce ;;
     transform) has_class Transform && has_go && has_python ;;
     connect | telemetry) has_java && has_python ;;
     kill-nine | chaos | machine) has_python ;;
@@ -226,6 +226,12 @@ cluster() {
   return $status
 }
 
+disk_replacement() {
+  [ -n "${MILLSTREAM_BIN:-}" ] || { echo "skip disk-replacement: it runs deploy/cluster.sh"; return; }
+  SUITE_SECONDS=${SUITE_SECONDS:-450} limited "$here/disk_replacement.sh" "$scratch/replaced" \
+    java -Xmx384m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$("$here/kafka.sh" classes ExactlyOnce)" ExactlyOnce
+}
+
 # As root in namespaces of its own: what it mounts and starts is gone when it ends, however it ends. A machine that does not allow that, as
 # a container may not, is no failure.
 machine() {
@@ -333,6 +339,7 @@ run() {
     kill-nine) kill_nine ;;
     swap) swap ;;
     cluster) cluster ;;
+    disk-replacement) disk_replacement ;;
     machine) machine ;;
     secure) secure ;;
     *) echo "unknown suite: $1"; return 1 ;;
@@ -370,7 +377,7 @@ for suite in "${suites[@]}"; do
     if [ "${REQUIRE:-}" = 1 ]; then fail "$suite: $why"; else skipped=$((skipped + 1)); echo "skip $suite: $why"; fi
     continue
   fi
-  if [ -z "${BOOTSTRAP:-}" ] && [[ ! $suite =~ ^(dump-log|kill-nine|exactly-once|transform|chaos|swap|cluster|machine|secure|telemetry|kerberos)$ ]]; then
+  if [ -z "${BOOTSTRAP:-}" ] && [[ ! $suite =~ ^(dump-log|kill-nine|exactly-once|transform|chaos|swap|cluster|disk-replacement|machine|secure|telemetry|kerberos)$ ]]; then
     port=$("$here/free_port.sh")
     pid=$(start "$scratch/broker" "$port") || { fail "the broker does not start"; break; }
     BOOTSTRAP=127.0.0.1:$port

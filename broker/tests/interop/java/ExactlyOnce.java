@@ -31,7 +31,7 @@ public class ExactlyOnce extends Checks {
 
     static void counted(String address, Path over, Path folder) throws Exception {
         try (var admin = Admin.create(Map.of("bootstrap.servers", address))) {
-            admin.createTopics(Stream.of("lines", "counts").map(name -> new NewTopic(name, PARTITIONS, (short) 1)).toList()).all().get();
+            admin.createTopics(Stream.of("lines", "counts").map(name -> new NewTopic(name, Optional.of(PARTITIONS), Optional.empty())).toList()).all().get();
         }
         var streams = new KafkaStreams(topology(), settings(address, folder));
         // After an error that it cannot mend by itself a thread begins anew.
@@ -58,7 +58,7 @@ public class ExactlyOnce extends Checks {
         var settings = new Properties();
         settings.putAll(Map.of("application.id", "exact", "bootstrap.servers", address, "state.dir", folder.toString(), "processing.guarantee", "exactly_once_v2", "commit.interval.ms", 100, "num.stream.threads", 2,
             "default.key.serde", Serdes.StringSerde.class, "default.value.serde", Serdes.StringSerde.class, "auto.offset.reset", "earliest", "statestore.cache.max.bytes", 0));
-        settings.putAll(Map.of("consumer.session.timeout.ms", 6000, "consumer.heartbeat.interval.ms", 300, "transaction.timeout.ms", 10_000, "reconnect.backoff.max.ms", 200));
+        settings.putAll(Map.of("consumer.session.timeout.ms", 6000, "consumer.heartbeat.interval.ms", 300, "transaction.timeout.ms", 10_000, "reconnect.backoff.max.ms", 200, "repartition.purge.interval.ms", 1000));
         return settings;
     }
 
