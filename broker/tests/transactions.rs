@@ -5,14 +5,17 @@
     reason = "a test of processes needs files and time"
 )]
 
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
-use process::{Broker, fails};
+use process::{Broker, Folder, fails};
+use protocol::records::compression::{Codec, decompress};
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use serde_json::Value;
 
+#[path = "../../storage/tests/logs/archive.rs"]
+mod archive;
 #[path = "cli/process.rs"]
 mod process;
 
@@ -119,4 +122,40 @@ fn operators_find_and_end_transactions() {
         broker.says(&["transaction", "abort", "--hanging", "--silent-for", "0", "--topic", "orders"], "");
     assert!(ended.starts_with("orders [0] from offset ") && ended.ends_with(" aborted\n"), "{ended}");
     assert_eq!(read(&broker, "0", "read_committed"), "b d");
+}
+
+/// What version 0.1.0 left of a client with AddPartitionsToTxn 5 and EndTxn 4: no marker was written. `shop` committed
+/// three transactions in `orders` over two epochs, two of them with offsets of `billing`, and aborted one in `aborted`.
+/// `unsure` committed, aborted and committed in `mixed`.
+fn with_refused_markers() -> Broker {
+    let folder = Folder::new("transactions-hanging");
+    let packed = include_bytes!("fixtures/refused-markers.tar.zst");
+    for (path, bytes) in archive::unpack(&decompress(Codec::Zstd, packed, 16 << 20).unwrap()) {
+        let path = folder.data().join(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, bytes).unwrap();
+    }
+    Broker::start_on(folder)
+}
+
+#[test]
+fn hanging_transactions_end_as_their_coordinator_recorded() {
+    let broker = with_refused_markers();
+    let end = |how: &str, more: &[&str]| {
+        broker.run(&[&["transaction", how, "--hanging", "--silent-for", "0"], more].concat(), b"")
+    };
+    assert_eq!(read(&broker, "0", "read_committed"), "");
+    fails(&end("abort", &["--topic", "orders"]), 1, "the coordinator recorded a commit");
+
+    let committed = end("commit", &[]);
+    let places = ["__consumer_offsets [1]", "orders [0]", "orders [1]"];
+    assert_eq!(committed.out, places.map(|place| format!("{place} from offset 0 committed\n")).concat());
+    fails(&committed, 1, "aborted [0] from offset 0 is left open: the coordinator recorded an abort");
+    fails(&committed, 1, "mixed [0] from offset 0 is left open: it spans 2 committed and 1 aborted");
+    assert_eq!(read(&broker, "0", "read_committed").split(' ').count(), 3);
+    assert!(broker.says(&["group", "describe", "billing"], "").contains("mixed [0]\t2\t"));
+
+    assert_eq!(end("abort", &[]).out, "aborted [0] from offset 0 aborted\n");
+    assert_eq!(end("commit", &["--topic", "mixed", "--force"]).out, "mixed [0] from offset 0 committed\n");
+    assert_eq!(end("list", &[]).out.lines().count(), 1);
 }
