@@ -199,9 +199,7 @@ async fn encrypt(shard: Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, index: 
             && let Some(certificate) = tls.certificate()
         {
             let subject = subject(&certificate).map_err(io::Error::other)?;
-            let unfit =
-                || io::Error::other(format!("none of `ssl.principal.mapping.rules` fits {subject:?}"));
-            let user = key.settings.names.user(&subject).ok_or_else(unfit)?;
+            let user = key.settings.names.map(&subject).map_err(io::Error::other)?;
             client.identity.principal = Arc::new(Principal::user(user));
         }
         Ok(tls)

@@ -58,8 +58,8 @@ impl CertificateNames {
         // A rule that cannot be evaluated ends the search: a later rule might yield a different user.
         match self.0.iter().find_map(|rule| rule.apply(subject).transpose()) {
             Some(Ok(user)) => Ok(user),
-            Some(Err(limit)) => Err(format!("`ssl.principal.mapping.rules` failed on {subject}: {limit}")),
-            None => Err(format!("no rule of `ssl.principal.mapping.rules` matches {subject}")),
+            Some(Err(limit)) => Err(format!("`ssl.principal.mapping.rules` failed on {subject:?}: {limit}")),
+            None => Err(format!("none of `ssl.principal.mapping.rules` fits {subject:?}")),
         }
     }
 }
