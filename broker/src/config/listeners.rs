@@ -131,7 +131,7 @@ pub(super) fn names(values: &Values) -> Vec<String> {
 }
 
 /// In upper case, as all names of listeners.
-fn controller_names(values: &Values) -> Vec<String> {
+pub(super) fn controller_names(values: &Values) -> Vec<String> {
     values.list(CONTROLLERS).unwrap_or_default().iter().map(|name| name.to_uppercase()).collect()
 }
 

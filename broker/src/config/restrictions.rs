@@ -149,6 +149,7 @@ impl<'a> Restrictions<'a> {
         warnings.extend(ignored.iter().map(|(why, names)| format!("ignored, {why}: {}", names.join(", "))));
         problems.extend(self.trust_manager());
         self.check_general(problems, warnings);
+        self.check_controller_protocol(problems, warnings);
     }
 
     /// Why a listener's setting has no effect, and whether that leaves something open.
@@ -196,6 +197,27 @@ impl<'a> Restrictions<'a> {
         })?;
         let message = format!("`{TRUST_MANAGER}`: only PKIX validation is supported; remove the setting");
         Some(own.problem(TRUST_MANAGER, message))
+    }
+
+    /// A member reaches its controllers in plaintext if their listener has no protocol.
+    fn check_controller_protocol(&self, problems: &mut Vec<Problem>, warnings: &mut Vec<String>) {
+        let values = self.values;
+        let is_member = values.list("process.roles").is_some_and(|roles| roles == ["broker"]);
+        let Some(name) = listeners::controller_names(values).into_iter().next() else { return };
+        if !is_member || listeners::protocols(values).unwrap_or_default().contains_key(&name) {
+            return;
+        }
+        let message = format!(
+            "controllers would be reached in plaintext: give listener {name} a protocol in `{}`",
+            listeners::PROTOCOLS
+        );
+        let is_secured = values.given("sasl.mechanism.controller.protocol").is_some()
+            || values.scoped().iter().any(|it| it.listener.eq_ignore_ascii_case(&name));
+        if is_secured {
+            problems.push(values.problem("controller.listener.names", message));
+        } else if self.listeners.iter().any(|it| it.protocol != SecurityProtocol::Plaintext) {
+            warnings.push(message);
+        }
     }
 
     /// Settings for all listeners, of which none can apply them.

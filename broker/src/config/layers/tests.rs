@@ -59,7 +59,7 @@ fn restriction_that_would_not_be_enforced_refuses_the_start_from_every_source() 
     let http = "http_listen=:2";
     let both = format!("{TLS}{SASL}listener.security.protocol.map=SAFE:SASL_SSL\nssl.client.auth=required");
     let member = "process.roles=broker\nnode.id=1\ncontroller.quorum.voters=2@c:1\n\
-                  inter.broker.listener.name=PLAINTEXT";
+                  inter.broker.listener.name=PLAINTEXT\ncontroller.listener.names=CONTROLLER";
     let default_builder =
         "principal.builder.class=org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
     for (base, name, text) in [
@@ -82,6 +82,7 @@ fn restriction_that_would_not_be_enforced_refuses_the_start_from_every_source() 
         ("", "client.quota.callback.class", "com.example.Own"),
         (http, "listener.name.http.ssl.client.auth", "required"),
         (http, "listener.name.http.max.connections", "5"),
+        (member, "listener.name.controller.ssl.truststore.location", "/t"),
         (member, "security.inter.broker.protocol", "SSL"),
     ] {
         load(base, &[], &[]).unwrap();
