@@ -13,13 +13,14 @@ use protocol::ids::Uuid;
 use reactor::host;
 use storage::disk::{Class, LocalFuture};
 use storage::log::{GivenUp, Log, LogConfig, LogDir, Removal};
-use storage::{Error, catalogue};
+use storage::{Error, catalogue, folder, retention};
 
 pub(crate) mod append;
 pub(crate) mod cuts;
 pub(crate) mod decision;
 pub(crate) mod follow;
 pub(crate) mod home;
+mod isr_changes;
 pub(crate) mod late;
 pub(crate) mod leftovers;
 pub(crate) mod moving;
@@ -29,10 +30,12 @@ pub(crate) mod records;
 pub(crate) mod replica;
 pub(crate) mod settings;
 pub(crate) mod transactions;
+pub(crate) mod truncation;
 mod waiters;
 
 use crate::promise::{Promise, promise};
 use decision::Decision;
+use follow::FollowerState;
 use home::Home;
 use moving::Moving;
 use replica::Replica;
@@ -60,6 +63,11 @@ pub(crate) struct Partition {
     is_led: Cell<bool>,
     /// The log is being cut to what another leader has.
     is_cut: Cell<bool>,
+    /// Counts truncations and replacements of the log. What was learned of it under another count is void.
+    generation: Cell<u64>,
+    /// A checkpoint file may hold an offset beyond the log's end. Nothing is fetched until it is rewritten.
+    has_stale_checkpoints: Cell<bool>,
+    follower: FollowerState,
     /// The log is damaged and about to be made anew: nothing is fetched for it.
     pub(crate) is_given_up: Cell<bool>,
     /// None as long as nobody else has it.
@@ -92,6 +100,9 @@ impl Partition {
             leader_epoch: Cell::new(leader_epoch),
             is_led: Cell::new(true),
             is_cut: Cell::new(false),
+            generation: Cell::new(0),
+            has_stale_checkpoints: Cell::new(false),
+            follower: FollowerState::default(),
             is_given_up: Cell::new(false),
             replica: RefCell::default(),
             settings: RefCell::new(settings),
@@ -158,15 +169,19 @@ impl Partition {
             Ok(log) => {
                 log.watch_room(self.home().is_full.clone());
                 self.tell_of_fence(log);
+                self.lower_checkpoints(log.end_offset());
                 State::Open(log.clone())
             }
             Err(error) if error.passes() => {
-                tracing::error!(partition = %self.dir, %error, "log cannot be opened now");
+                if self.home().may_tell_of_shortage() {
+                    tracing::error!(partition = %self.dir, %error, "log cannot be opened now");
+                }
                 State::Closed(self.home().known.borrow().get(&self.dir.folder()).cloned())
             }
             Err(error) => {
                 tracing::error!(partition = %self.dir, %error, "log cannot be opened; the partition is offline");
-                if !self.is_alone() && matches!(error, Error::Corrupt { .. } | Error::Short { .. }) {
+                let is_damage = matches!(error, Error::Corrupt { .. } | Error::Io { .. });
+                if !self.is_alone() && is_damage && !self.home().fails().await {
                     (self.home().cluster.repair)(self.clone());
                 }
                 State::Offline(error.clone())
@@ -196,10 +211,16 @@ impl Partition {
         if known.as_ref().is_none_or(|known| known.topic_id != self.dir.topic_id.0)
             && !leftovers::set_stale_aside(&*disk, &self.dir).await?
         {
-            let noted = home.noted.borrow();
-            known = noted.get(&self.dir.folder()).map(|noted| noted.entry(&self.dir));
+            known = self.checkpointed_entry().await?;
         }
+        let is_trusted = known.as_ref().is_some_and(|known| known.is_clean);
+        let start_max = known.as_ref().and_then(|known| self.start_after_retention(known));
         let log = Log::open(disk, self.dir.clone(), config, known, cache, host().wall_ms()).await?;
+        if is_trusted && !self.is_alone() {
+            // A replica that is not read never touches its files, and would vouch for what is gone.
+            log.check_files().await?;
+        }
+        self.follower.opened(start_max.is_some_and(|start_max| log.start_offset() > start_max));
         let given_up = self.take_left(&log).await?;
         let ends_early = cuts::tell(&log);
         if given_up || ends_early {
@@ -221,6 +242,25 @@ impl Partition {
             home.recovered.set(true);
         }
         Ok(log)
+    }
+
+    /// What Kafka's checkpoint files say of a log that no catalogue describes. They name no topic id, so
+    /// a replica without a directory ignores them: it would start at an offset that it never reached.
+    async fn checkpointed_entry(&self) -> Result<Option<catalogue::Entry>, Error> {
+        let home = self.home();
+        let entry = home.noted.borrow().get(&self.dir.folder()).map(|noted| noted.entry(&self.dir));
+        if entry.is_some() && !self.is_alone() && !leftovers::holds_segments(&*home.disk, &self.dir).await? {
+            return Ok(None);
+        }
+        Ok(entry)
+    }
+
+    /// How far retention can have moved the log start offset since the entry was written.
+    fn start_after_retention(&self, known: &catalogue::Entry) -> Option<i64> {
+        let segments: Vec<_> = known.segment_infos().collect();
+        let (limits, now_ms) = (self.settings.borrow().limits(), host().wall_ms());
+        let due = retention::due(&segments, known.log_start_offset, i64::MAX, &limits, now_ms);
+        (!segments.is_empty()).then_some(due.start_offset)
     }
 
     /// Gives the log what commit logs of earlier runs have of it. Says whether it could not take all.
@@ -312,7 +352,7 @@ impl Partition {
     pub(crate) async fn expire(self: &Rc<Self>) {
         let Ok(log) = self.opened().await else { return };
         let limits = self.settings.borrow().limits();
-        match log.expire(limits, host().wall_ms()).await {
+        match log.expire_below(self.high_watermark(&log), limits, host().wall_ms()).await {
             Ok(due) if due.segments > 0 => {
                 tracing::info!(
                     partition = %self.dir,
@@ -388,12 +428,19 @@ impl Partition {
 
     /// The log begins anew, empty; what it had is out of the way.
     pub(crate) async fn begin_anew(self: &Rc<Self>) -> Result<(), Error> {
-        if let Some(removal) = self.set_aside().await? {
+        let removal = match self.set_aside().await {
+            // `partition.metadata` is unreadable, which may be the very damage that is being repaired.
+            Err(Error::Corrupt { .. }) => {
+                Some(folder::delete(&self.home().disk, &self.dir.folder(), self.aside()).await?)
+            }
+            set_aside => set_aside?,
+        };
+        if let Some(removal) = removal {
             host().spawn(Class::Background, Box::pin(leftovers::remove(removal)));
         }
+        self.forget_offsets_from(0);
         self.forget();
         self.home().left.borrow_mut().remove(&(self.dir.topic_id, self.dir.partition));
-        self.home().high_watermarks.borrow_mut().remove(&self.dir.folder());
         *self.state.borrow_mut() = State::Closed(None);
         Ok(())
     }
@@ -406,6 +453,7 @@ impl Partition {
         };
         let log = if was_open { self.opened().await.ok() } else { None };
         *self.state.borrow_mut() = State::Offline(decision::topic_is_deleted());
+        self.generation.set(self.generation.get() + 1);
         let id = Uuid::from_u64_pair(host().random(), host().random());
         match log {
             Some(log) => log.delete(id).await.map(Some),

@@ -19,6 +19,7 @@ mod files;
 mod flush;
 mod late;
 mod lookup;
+mod missing;
 mod open;
 mod read;
 mod refused;

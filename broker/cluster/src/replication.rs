@@ -158,6 +158,11 @@ impl Leadership {
         &self.isr
     }
 
+    /// The ISR that the controller has been asked for, while the outcome is unknown.
+    pub fn proposed(&self) -> Option<&[i32]> {
+        self.proposed.as_deref()
+    }
+
     /// The offset at which the leadership began.
     pub fn epoch_start(&self) -> i64 {
         self.epoch_start

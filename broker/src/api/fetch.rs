@@ -39,7 +39,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
     // Kafka: who says no rack is served by the leader.
     let rack = Some(asked.rack_id).filter(|rack| !rack.is_empty() && shard.config.replication.serves_near);
     let rack = rack.map(|rack| String::from_utf8_lossy(rack).into_owned());
-    let planned = plan(shard, wanted(&asked, header.version));
+    let planned = plan(shard, wanted(shard, caller, &asked, header.version));
     let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
         let planned = match planned {
@@ -178,7 +178,7 @@ fn refused_whole(shard: &Shard, header: &Header, body: &[u8]) -> Reply {
     write().map_or_else(|error| header.unanswerable(&error), |parts| Reply::Now(Response { parts }))
 }
 
-fn wanted(asked: &FetchRequestView<'_>, version: i16) -> Asked {
+fn wanted(shard: &Shard, caller: &Caller, asked: &FetchRequestView<'_>, version: i16) -> Asked {
     let mut partitions = Vec::with_capacity(asked.partition_count);
     for topic in asked.topics() {
         let topic_ref = TopicRef::of(topic.key);
@@ -199,7 +199,11 @@ fn wanted(asked: &FetchRequestView<'_>, version: i16) -> Asked {
         forgotten.extend(topic.partitions.map(|partition| Key { topic: topic_ref.clone(), partition }));
     }
     let (session_id, epoch) = (asked.session_id, asked.session_epoch);
-    Asked { session_id, epoch, uses_ids: version >= 13, partitions, forgotten }
+    // It matters only to a request that opens a session.
+    let is_follower = epoch == 0
+        && asked.replica_id >= 0
+        && shard.rights(caller, ApiKey::Fetch).allow(Operation::ClusterAction, Resource::CLUSTER);
+    Asked { session_id, epoch, uses_ids: version >= 13, is_follower, partitions, forgotten }
 }
 
 /// Reads until there is enough to say, or patience ends.

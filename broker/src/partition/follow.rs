@@ -1,14 +1,18 @@
 //! A copy of a partition that another broker leads: what the leader has is taken in byte for byte, and what it does not have goes.
 
+use std::cell::Cell;
 use std::rc::Rc;
 
+use cluster::metadata::Partition as Registered;
 use protocol::fetch::{EpochEndOffset, FetchedPartition};
-use protocol::records::batch::batches;
+use protocol::records::batch::BatchError;
+use protocol::records::old::entries;
 use reactor::host;
 use storage::Error;
 use storage::log::{AppendError, Log, Offsets, Stamp};
 
 use super::Partition;
+use super::truncation::Cut;
 
 /// What a fetch asks of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,18 +24,58 @@ pub(crate) struct Wanted {
     pub(crate) log_start_offset: i64,
 }
 
-/// What of a log goes that its leader does not have.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Cut {
-    /// All from this offset on.
-    To(i64),
-    /// Everything; it begins here.
-    AnewAt(i64),
+/// Why a leader's response was not applied to the log.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TakeError {
+    #[error("the leader sent an invalid batch: {0}")]
+    Batch(#[from] BatchError),
+    #[error("the leader sent a batch of leader epoch {0}, which this broker's metadata has not reached")]
+    LaterEpoch(i32),
+    #[error("failed to append: {0}")]
+    Append(AppendError),
+    #[error("failed to truncate: {0}")]
+    Truncate(#[from] Error),
+}
+
+/// What a follower knows besides its log.
+#[derive(Default)]
+pub(super) struct FollowerState {
+    /// In the ISR or an eligible leader replica: it may lead at any moment, and must keep what it has.
+    pub(super) is_electable: Cell<bool>,
+    /// The leader's log start offset. A fetch session reports it once, maybe before the log reaches it.
+    leader_start: Cell<i64>,
+    /// Opening found the oldest segments gone, and retention does not explain it.
+    lacks_segments: Cell<bool>,
+    /// The leader epoch in which the log start offset was last compared with the leader's.
+    start_checked_in: Cell<Option<i32>>,
+}
+
+impl FollowerState {
+    pub(super) fn follow_metadata(&self, registered: &Registered, node_id: i32) {
+        self.is_electable.set(registered.isr.contains(&node_id) || registered.elr().contains(&node_id));
+        if registered.leader == node_id {
+            self.leader_start.set(0);
+        }
+    }
+
+    pub(super) fn opened(&self, lacks_segments: bool) {
+        self.lacks_segments.set(lacks_segments);
+    }
+
+    pub(super) fn truncated(&self) {
+        self.leader_start.set(0);
+        self.start_checked_in.set(None);
+    }
 }
 
 impl Partition {
     /// Where a follower goes on. None unless all that it has is on stable storage, for that is what a leader takes it to mean.
     pub(crate) fn wanted(&self) -> Option<Wanted> {
+        self.position().filter(|_| !self.has_stale_checkpoints.get() && !self.has_doubtful_start())
+    }
+
+    /// As [`Self::wanted`], also when the next fetch has to wait for something.
+    pub(crate) fn position(&self) -> Option<Wanted> {
         let log = self.log().filter(|log| log.durable_offset() == log.end_offset())?;
         let follows = !self.is_led.get() && !self.is_cut.get() && !self.is_given_up.get();
         follows.then(|| Wanted {
@@ -44,77 +88,132 @@ impl Partition {
 
     /// The log, if an answer still fits it. While that was on its way others may have led, or the log was cut or made anew.
     pub(crate) fn log_as_asked(&self, asked: Wanted) -> Option<Rc<Log>> {
-        let now = self.wanted()?;
+        let now = self.position()?;
         self.log().filter(|_| (now.leader_epoch, now.offset) == (asked.leader_epoch, asked.offset))
+    }
+
+    /// A fetch is about to report the log's position, and the leader may count on it from then on.
+    pub(crate) fn begin_fetch(&self) -> Option<Wanted> {
+        let wanted = self.wanted()?;
+        self.follower.start_checked_in.set(Some(wanted.leader_epoch));
+        Some(wanted)
+    }
+
+    pub(crate) fn is_electable(&self) -> bool {
+        self.follower.is_electable.get()
+    }
+
+    /// Whether the leader may have records below this log's start. A fetch would claim them: an empty log
+    /// has no leader epoch by which the leader could tell that its offset is from another history.
+    pub(crate) fn has_doubtful_start(&self) -> bool {
+        let is_blank = |log: Rc<Log>| {
+            log.latest_epoch().is_none() && log.start_offset() > 0 && log.start_offset() == log.end_offset()
+        };
+        self.follower.start_checked_in.get() != Some(self.leader_epoch.get())
+            && (self.follower.lacks_segments.get()
+                || (!self.is_electable() && self.log().is_some_and(is_blank)))
+    }
+
+    /// Resolves [`Self::has_doubtful_start`] with the log start offset of the leader of this epoch.
+    pub(crate) async fn check_start(
+        self: &Rc<Self>,
+        log: &Rc<Log>,
+        leader_epoch: i32,
+        leader_start: i64,
+    ) -> Result<(), Error> {
+        let (partition, start) = (&self.dir, log.start_offset());
+        if leader_start < start && !self.is_electable() {
+            tracing::info!(%partition, start, leader_start, "the leader has older records; fetching the whole log again");
+            self.cut(log, Cut::AnewAt(leader_start)).await?;
+        } else if leader_start < start && self.follower.lacks_segments.get() {
+            tracing::error!(%partition, start, leader_start, "the oldest segment files are missing");
+            self.repair();
+        }
+        self.follower.lacks_segments.set(false);
+        self.follower.start_checked_in.set(Some(leader_epoch));
+        Ok(())
     }
 
     /// Takes in what a leader gave. `Err` says why it cannot be taken now.
     pub(crate) async fn take_fetched(
         self: &Rc<Self>,
         log: Rc<Log>,
+        asked: Wanted,
         found: &FetchedPartition<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), TakeError> {
         if let Some(diverging) = found.diverging_epoch {
-            let offset = common_end(&log, diverging);
-            if offset < log.end_offset() {
-                tracing::info!(partition = %self.dir, from = log.end_offset(), to = offset, "cut to what its leader has");
-            }
-            self.cut(&log, Cut::To(offset)).await.map_err(|error| error.to_string())?;
+            self.truncate_diverged(&log, common_end(&log, diverging)).await?;
             // Within a session it is not said again. As long as the epochs differ, the next answer may cut more.
-            if log.latest_epoch().is_none_or(|epoch| epoch == diverging.epoch) {
-                self.hear_high_watermark(found.high_watermark);
+            if log.latest_epoch() == Some(diverging.epoch) || log.end_offset() == diverging.end_offset {
+                self.hear_bounds(&log, found);
             }
             return Ok(());
         }
-        let appended = append_fetched(&log, found.records.unwrap_or_default());
+        let records = found.records.unwrap_or_default();
+        let mut appended = append_fetched(&log, records, asked.leader_epoch);
+        if let Err(TakeError::Append(AppendError::NotNext { base_offset, end_offset })) = appended {
+            if log.start_offset() < end_offset {
+                // The logs differ although their epochs do not show it.
+                return Ok(self.truncate_diverged(&log, base_offset).await?);
+            }
+            // Kafka: DeleteRecords may put the log start inside a batch, which is stored whole.
+            self.cut(&log, Cut::AnewAt(base_offset)).await?;
+            if self.log_as_asked(Wanted { offset: base_offset, ..asked }).is_none() {
+                return Ok(());
+            }
+            appended = append_fetched(&log, records, asked.leader_epoch);
+        }
         if log.needs_flush() {
             self.flush(&log);
         }
-        appended?;
-        if found.log_start_offset > log.start_offset() {
-            let start = found.log_start_offset.min(log.durable_offset());
-            log.delete_before(start, host().wall_ms()).map_err(|error| error.to_string())?;
-            self.upkeep(&log);
-        }
-        self.hear_high_watermark(found.high_watermark);
-        Ok(())
+        self.hear_bounds(&log, found);
+        appended
     }
 
-    /// Nothing is appended meanwhile, even if this broker is to lead from now on.
-    pub(crate) async fn cut(self: &Rc<Self>, log: &Rc<Log>, cut: Cut) -> Result<(), Error> {
-        self.is_cut.set(true);
-        let done = match cut {
-            Cut::To(offset) => log.truncate(offset).await,
-            Cut::AnewAt(offset) => log.restart_at(offset).await,
-        };
-        self.is_cut.set(false);
-        self.lower_high_watermark(log);
-        if self.is_led.get() {
-            self.begin_to_lead(log);
+    fn hear_bounds(self: &Rc<Self>, log: &Rc<Log>, found: &FetchedPartition<'_>) {
+        let start_offset = log.start_offset();
+        if !self.is_led.get() {
+            self.follower.leader_start.set(found.log_start_offset);
         }
-        done.inspect_err(|error| self.repair_if_damaged(error))
+        self.hear_high_watermark(found.high_watermark);
+        if log.start_offset() > start_offset {
+            self.upkeep(log);
+        }
+    }
+
+    /// Moves the log start offset up to the leader's, as far as the log is durable.
+    pub(super) fn follow_leader_start(&self, log: &Log) {
+        let start_offset = self.follower.leader_start.get().min(log.durable_offset());
+        if start_offset > log.start_offset() && !self.is_cut.get() {
+            log.delete_before(start_offset, host().wall_ms()).expect("the offset is durable");
+        }
     }
 
     /// Waits until the log is open and all that was taken in is on stable storage, or that has failed.
-    pub(crate) async fn until_written(self: &Rc<Self>) {
-        if let Ok(log) = self.opened().await
-            && log.durable(log.end_offset()).await.is_ok()
-        {
-            self.advance();
-        }
+    pub(crate) async fn until_written(self: &Rc<Self>) -> Result<(), Error> {
+        let log = self.opened().await?;
+        log.durable(log.end_offset()).await?;
+        self.advance();
+        Ok(())
     }
 }
 
-fn append_fetched(log: &Rc<Log>, records: &[u8]) -> Result<(), String> {
-    for batch in batches(records) {
-        let batch = batch.map_err(|error| error.to_string())?;
-        batch.verify_crc().map_err(|error| error.to_string())?;
+fn append_fetched(log: &Rc<Log>, records: &[u8], leader_epoch: i32) -> Result<(), TakeError> {
+    for entry in entries(records) {
+        let entry = entry?;
+        let batch = entry.batch();
+        batch.verify_crc()?;
+        // Kafka: the leader may have been truncated and led again while it served the fetch. Such a batch
+        // would hide from the next fetch that the records before it diverge (KAFKA-18723).
+        if batch.leader_epoch() > leader_epoch {
+            return Err(TakeError::LaterEpoch(batch.leader_epoch()));
+        }
         let stamp = Stamp { leader_epoch: -1, log_append_time: None, offsets: Offsets::Keep };
-        match log.append(batch.bytes(), stamp, host().wall_ms()) {
+        match log.append(entry.stored(), stamp, host().wall_ms()) {
             Ok(_) => {}
-            // The answer may begin within a batch that is here.
+            // The response may begin with a batch that is here.
             Err(AppendError::NotNext { .. }) if batch.last_offset() < log.end_offset() => {}
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(TakeError::Append(error)),
         }
     }
     Ok(())

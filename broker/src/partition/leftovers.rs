@@ -103,7 +103,7 @@ pub(super) async fn set_stale_aside(disk: &dyn Disk, dir: &LogDir) -> Result<boo
     Ok(true)
 }
 
-async fn holds_segments(disk: &dyn Disk, dir: &LogDir) -> Result<bool, Error> {
+pub(super) async fn holds_segments(disk: &dyn Disk, dir: &LogDir) -> Result<bool, Error> {
     match disk.list(&dir.folder()).await {
         Ok(entries) => Ok(entries.iter().any(|entry| parse_segment_file_name(&entry.name).is_some())),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),

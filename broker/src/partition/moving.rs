@@ -225,10 +225,11 @@ impl Partition {
         let before = self.home.replace(home.clone());
         if !Rc::ptr_eq(&before, &home) {
             let folder = self.dir.folder();
-            let cleaned = before.cleaned.borrow().get(&folder).copied();
-            if let Some(cleaned) = cleaned {
-                home.cleaned.borrow_mut().insert(folder, cleaned);
-            }
+            let cleaned = before.cleaned.borrow_mut().remove(&folder);
+            match cleaned {
+                Some(cleaned) => home.cleaned.borrow_mut().insert(folder, cleaned),
+                None => home.cleaned.borrow_mut().remove(&folder),
+            };
             before.forget(&self.dir);
         }
         home.know(entry.clone());
@@ -266,7 +267,7 @@ impl Partition {
         Ok(())
     }
 
-    fn aside(&self) -> String {
+    pub(super) fn aside(&self) -> String {
         let id = Uuid::from_u64_pair(host().random(), host().random());
         folder_name_aside(&self.topic, self.index, FolderState::Deleted, id)
     }

@@ -20,6 +20,8 @@ pub(crate) struct Replica {
     role: RefCell<Role>,
     high_watermark: Cell<i64>,
     waiters: Rc<Waiters>,
+    /// As last seen, to report changes.
+    isr: RefCell<Vec<i32>>,
     /// Who may join the replicas in sync.
     image: Rc<RefCell<Image>>,
     lag_max_ms: i64,
@@ -35,6 +37,11 @@ enum Role {
 }
 
 impl Replica {
+    fn proposed_isr(&self) -> Option<Vec<i32>> {
+        let Role::Leader(Some(leadership)) = &*self.role.borrow() else { return None };
+        leadership.proposed().map(<[i32]>::to_vec)
+    }
+
     /// Whether a broker is there and is still the one that fetched.
     fn may_join(&self) -> impl Fn(i32, i64) -> bool {
         let image = self.image.borrow();
@@ -55,6 +62,7 @@ impl Partition {
         lag_max_ms: i64,
     ) {
         self.is_led.set(registered.leader == node_id);
+        self.follower.follow_metadata(registered, node_id);
         if !self.is_led.get() || registered.replicas.len() > 1 {
             self.replicate(registered, image, lag_max_ms);
         }
@@ -71,6 +79,7 @@ impl Partition {
         let is_new_epoch = self.leader_epoch.replace(registered.leader_epoch) != registered.leader_epoch;
         let is_led = registered.leader == node_id;
         let was_led = self.is_led.replace(is_led);
+        self.follower.follow_metadata(registered, node_id);
         if is_led
             && is_new_epoch
             && let Some(log) = self.log()
@@ -87,6 +96,7 @@ impl Partition {
             return;
         };
         self.configure_log();
+        let proposed = replica.proposed_isr();
         if !is_led {
             // What the leader has said still holds, and it says so only once.
             if was_led {
@@ -102,7 +112,20 @@ impl Partition {
         if was_led && (!is_led || is_new_epoch) {
             replica.waiters.fail(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
+        self.note_isr(&replica, &registered.isr, proposed.as_deref());
         self.advance();
+    }
+
+    /// A leader goes by its own view, which the controller's response may have put ahead of the metadata.
+    fn note_isr(&self, replica: &Replica, registered: &[i32], proposed: Option<&[i32]>) {
+        let isr = match &*replica.role.borrow() {
+            Role::Leader(Some(leadership)) => leadership.isr().to_vec(),
+            Role::Leader(None) | Role::Follower { .. } => registered.to_vec(),
+        };
+        let before = replica.isr.replace(isr);
+        if self.is_led.get() {
+            self.report_isr_change(&before, &replica.isr.borrow(), proposed);
+        }
     }
 
     /// It has other copies from now on.
@@ -119,6 +142,7 @@ impl Partition {
             role: RefCell::new(role),
             high_watermark: Cell::new(high_watermark),
             waiters: Rc::default(),
+            isr: RefCell::new(registered.isr.to_vec()),
             image: image.clone(),
             lag_max_ms,
         }));
@@ -180,9 +204,16 @@ impl Partition {
 
     /// Something could not be read. Unless nobody else is in sync: then what is sound of this copy is the best there is.
     pub(crate) fn repair_if_damaged(self: &Rc<Self>, error: &Error) {
+        if matches!(error, Error::Corrupt { .. }) || self.log().is_some_and(|log| log.has_lost_file(error)) {
+            self.repair();
+        }
+    }
+
+    /// Has the log replaced by what other replicas have, unless no other one is in sync.
+    pub(crate) fn repair(self: &Rc<Self>) {
         let Some(replica) = self.replica.borrow().clone() else { return };
         let is_only = matches!(&*replica.role.borrow(), Role::Leader(Some(it)) if it.isr().len() < 2);
-        if !is_only && matches!(error, Error::Corrupt { .. } | Error::Short { .. }) {
+        if !is_only {
             (self.home().cluster.repair)(self.clone());
         }
     }
@@ -274,10 +305,11 @@ impl Partition {
             log.replicated_up_to(now);
             replica.waiters.advance(now);
         }
+        self.follow_leader_start(&log);
     }
 
     /// The leader says up to where all have it.
-    pub(crate) fn hear_high_watermark(&self, high_watermark: i64) {
+    pub(super) fn hear_high_watermark(&self, high_watermark: i64) {
         if let Some(replica) = &*self.replica.borrow()
             && let Role::Follower { leaders } = &mut *replica.role.borrow_mut()
         {
@@ -287,12 +319,13 @@ impl Partition {
     }
 
     /// The log was cut, or begins elsewhere.
-    pub(crate) fn lower_high_watermark(&self, log: &Log) {
+    pub(super) fn lower_high_watermark(&self, end_offset: i64) {
         if let Some(replica) = &*self.replica.borrow() {
-            let now = replica.high_watermark.get().min(log.end_offset()).max(log.start_offset());
-            replica.high_watermark.set(now);
+            let start_offset = self.log().map_or(0, |log| log.start_offset());
+            replica.high_watermark.set(replica.high_watermark.get().min(end_offset).max(start_offset));
             if let Role::Follower { leaders } = &mut *replica.role.borrow_mut() {
-                *leaders = (*leaders).min(log.end_offset());
+                // Without a log nothing has caught up with anything.
+                *leaders = if self.log().is_some() { (*leaders).min(end_offset) } else { -1 };
             }
         }
     }
@@ -340,9 +373,11 @@ impl Partition {
     /// What the controller said to a proposal.
     pub(crate) fn conclude(&self, proposal: &Proposal, verdict: Verdict) {
         let Some(replica) = self.replica.borrow().clone() else { return };
+        let (proposed, before) = (replica.proposed_isr(), replica.isr.borrow().clone());
         if let Role::Leader(Some(leadership)) = &mut *replica.role.borrow_mut() {
             leadership.conclude(proposal, verdict);
         }
+        self.note_isr(&replica, &before, proposed.as_deref());
         self.advance();
     }
 

@@ -6,11 +6,11 @@
 //! `storage::compaction`'s.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::ops::Bound;
 use std::pin::pin;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -18,11 +18,9 @@ use protocol::ids::Uuid;
 use reactor::host;
 use storage::Error;
 use storage::catalogue::Entry;
-use storage::checkpoint::{PartitionOffset, parse_offsets, print_offsets, read_whole, write_atomically};
-use storage::compaction::{Cleanable, Compacted, Means, Task};
+use storage::compaction::{Cleanable, Compacted, Facts, Means, Task};
 use storage::disk::Class;
-use storage::format::CLEANER_OFFSETS;
-use storage::log::LogDir;
+use storage::log::Log;
 
 use super::{PartitionId, Shard};
 use crate::config::LogCleaner;
@@ -32,12 +30,12 @@ use crate::partition::home::Home;
 use crate::partition::settings::TopicSettings;
 use crate::promise::{Promise, promise};
 
+mod checkpoints;
+
+use checkpoints::Checkpoints;
+
 /// Logs judged before others get their turn.
 const LOGS_AT_ONCE: usize = 16;
-/// How soon after a compaction the checkpoint files say so.
-const CHECKPOINT_EVERY: Duration = Duration::from_secs(5);
-/// A line a partition.
-const CHECKPOINT_BYTES_MAX: usize = 64 << 20;
 
 /// What a core knows of its own compactions.
 pub(crate) struct Cleaning {
@@ -45,12 +43,11 @@ pub(crate) struct Cleaning {
     settings: Cell<LogCleaner>,
     /// The one who compacts, where he rests or goes slowly.
     resting: RefCell<Option<Promise<()>>>,
-    /// Logs that could not be compacted. Not tried again before the next start.
-    failed: RefCell<BTreeSet<PartitionId>>,
+    /// Logs that could not be compacted. Not tried again before the next start, or a truncation.
+    failed: RefCell<BTreeMap<PartitionId, (Weak<Partition>, Option<u64>)>>,
     /// Of the dirtiest log, as of the last look.
     dirty_ratio_max: Cell<f64>,
-    /// Core 0: some core has compacted something since the checkpoint files were written.
-    is_ahead: Cell<bool>,
+    checkpoints: Checkpoints,
 }
 
 impl Cleaning {
@@ -60,7 +57,7 @@ impl Cleaning {
             resting: RefCell::default(),
             failed: RefCell::default(),
             dirty_ratio_max: Cell::default(),
-            is_ahead: Cell::default(),
+            checkpoints: Checkpoints::default(),
         }
     }
 
@@ -109,9 +106,7 @@ struct Dirty {
 }
 
 pub(super) fn start(shard: &Rc<Shard>) {
-    if shard.core == 0 {
-        host().spawn(Class::Background, Box::pin(keep_checkpoints(shard.clone())));
-    }
+    host().spawn(Class::Background, Box::pin(checkpoints::keep(shard.clone())));
     if shard.config.live.log_cleaner.enable {
         host().spawn(Class::Background, Box::pin(clean_for_ever(shard.clone())));
     }
@@ -120,7 +115,7 @@ pub(super) fn start(shard: &Rc<Shard>) {
 async fn clean_for_ever(shard: Rc<Shard>) {
     while !shard.is_closing() {
         let has_got_on = match dirtiest(&shard).await {
-            Some(dirty) => clean(&shard, dirty).await,
+            Some(dirty) => clean(&shard, dirty.id).await,
             None => false,
         };
         if !has_got_on {
@@ -133,6 +128,10 @@ async fn clean_for_ever(shard: Rc<Shard>) {
 /// The log with the largest dirty share of those that are worth it.
 async fn dirtiest(shard: &Rc<Shard>) -> Option<Dirty> {
     let (mut dirtiest, mut ratio_max) = (None::<Dirty>, 0.0_f64);
+    let is_same_log = |(partition, generation): &(Weak<Partition>, Option<u64>)| {
+        partition.upgrade().is_some_and(|partition| partition.generation() == *generation)
+    };
+    shard.cleaning.failed.borrow_mut().retain(|_, failed| is_same_log(failed));
     for home in &shard.homes {
         let mut folder = None;
         loop {
@@ -172,7 +171,7 @@ fn candidates_after(shard: &Shard, home: &Home, folder: Option<&str>) -> (Vec<Di
 fn candidate(shard: &Shard, home: &Home, folder: &str, entry: &Entry) -> Option<Dirty> {
     let id = PartitionId { topic: Uuid(entry.topic_id), index: entry.partition };
     let settings = shard.topic_settings(id.topic)?;
-    if !settings.config.cleanup_compact || shard.cleaning.failed.borrow().contains(&id) {
+    if !settings.config.cleanup_compact || shard.cleaning.failed.borrow().contains_key(&id) {
         return None;
     }
     let partition = shard.partitions.borrow().get(&id).cloned();
@@ -180,13 +179,7 @@ fn candidate(shard: &Shard, home: &Home, folder: &str, entry: &Entry) -> Option<
         return None;
     }
     let facts = match partition.and_then(|partition| Some((partition.log()?, partition))) {
-        Some((log, partition)) => {
-            let stable_offset = log.last_stable_offset(partition.high_watermark(&log));
-            let mut facts = log.compaction_facts();
-            // What other replicas lack may be cut off yet, and must not have taken the place of anything.
-            facts.stable_offset = facts.stable_offset.min(stable_offset);
-            facts
-        }
+        Some((log, partition)) => facts_of(&partition, &log),
         // Their fetches open it.
         None if shard.registered(id)?.replicas.len() > 1 => return None,
         None => entry.compaction_facts(),
@@ -196,6 +189,14 @@ fn candidate(shard: &Shard, home: &Home, folder: &str, entry: &Entry) -> Option<
     let cleanable = Cleanable::of(&facts, checkpoint, min_lag_ms, host().wall_ms());
     let is_due = cleanable.dirty_ratio() > settings.config.min_cleanable_dirty_ratio;
     cleanable.is_any().then_some(Dirty { id, cleanable, is_due })
+}
+
+fn facts_of(partition: &Partition, log: &Log) -> Facts {
+    let stable_offset = log.last_stable_offset(partition.high_watermark(log));
+    let mut facts = log.compaction_facts();
+    // What other replicas lack may be cut off yet, and must not have taken the place of anything.
+    facts.stable_offset = facts.stable_offset.min(stable_offset);
+    facts
 }
 
 /// Whether some record has waited for `max.compaction.lag.ms`.
@@ -212,37 +213,52 @@ async fn is_overdue(shard: &Rc<Shard>, dirty: &Dirty) -> bool {
 }
 
 /// True if it got on: there may be more to do.
-async fn clean(shard: &Rc<Shard>, dirty: Dirty) -> bool {
-    let Dirty { id, cleanable, .. } = dirty;
+async fn clean(shard: &Rc<Shard>, id: PartitionId) -> bool {
     let Ok(partition) = shard.partition(id) else { return false };
+    let log = match partition.opened().await {
+        Ok(log) => log,
+        Err(error) => return give_up(shard, id, &partition, &error),
+    };
+    // Order: judged again with no wait before compaction begins, for the log may have been truncated.
+    let Some(generation) = partition.generation() else { return false };
     let settings = partition.settings.borrow().clone();
+    let (checkpoint, min_lag_ms) = (partition.cleaner_checkpoint(), settings.config.min_compaction_lag_ms);
+    let cleanable = Cleanable::of(&facts_of(&partition, &log), checkpoint, min_lag_ms, host().wall_ms());
     let began_ns = host().now_ns();
-    match clean_partition(shard, &partition, &settings, cleanable).await {
+    let compacted = clean_log(shard, &log, &settings, cleanable).await;
+    partition.upkeep(&log);
+    match compacted {
+        // Its offsets are those of records that are gone.
+        _ if partition.generation() != Some(generation) => false,
         Ok(done) => {
             let took_ms = (host().now_ns() - began_ns) / 1_000_000;
             tell(&partition, &done, took_ms);
-            note(shard, &partition, done.first_dirty).await;
+            checkpoints::note(shard, &partition, done.first_dirty).await;
             done.first_dirty > cleanable.first_dirty
         }
-        // The log is closed or deleted under it, or there is no room: nothing is wrong with the log.
-        Err(_) if shard.is_closing() || shard.partition(id).is_err() => false,
-        Err(error) if error.passes() => false,
-        Err(error) => {
-            let (topic, partition) = (&*partition.topic, partition.index);
-            tracing::error!(topic, partition, %error, "log cannot be compacted; not tried again before the next start");
-            shard.cleaning.failed.borrow_mut().insert(id);
-            true
-        }
+        Err(error) => give_up(shard, id, &partition, &error),
     }
 }
 
-async fn clean_partition(
+/// True if the log is set aside, so that others get their turn.
+fn give_up(shard: &Shard, id: PartitionId, partition: &Rc<Partition>, error: &Error) -> bool {
+    // The log is closed or deleted under it, or there is no room: nothing is wrong with the log.
+    if shard.is_closing() || shard.partition(id).is_err() || error.passes() {
+        return false;
+    }
+    let topic = &*partition.topic;
+    tracing::error!(topic, partition = partition.index, %error, "log cannot be compacted; not tried again before the next start");
+    shard.cleaning.failed.borrow_mut().insert(id, (Rc::downgrade(partition), partition.generation()));
+    partition.repair_if_damaged(error);
+    true
+}
+
+async fn clean_log(
     shard: &Rc<Shard>,
-    partition: &Rc<Partition>,
+    log: &Rc<Log>,
     settings: &TopicSettings,
     cleanable: Cleanable,
 ) -> Result<Compacted, Error> {
-    let log = partition.opened().await?;
     let cleaner = shard.cleaning.settings.get();
     let task = Task {
         cleanable,
@@ -252,9 +268,7 @@ async fn clean_partition(
         key_load: cleaner.io_buffer_load_factor,
         secret: [host().random(), host().random()],
     };
-    let done = log.compact(task, means(shard)).await?;
-    partition.upkeep(&log);
-    Ok(done)
+    log.compact(task, means(shard)).await
 }
 
 /// Computes on a helper thread of low priority, and moves at most so many bytes a second.
@@ -331,71 +345,6 @@ fn tell(partition: &Partition, done: &Compacted, took_ms: u64) {
         took_ms,
         "log is compacted"
     );
-}
-
-/// Where the clean part ends now. Core 0 writes it down.
-async fn note(shard: &Rc<Shard>, partition: &Partition, first_dirty: i64) {
-    partition.home().cleaned.borrow_mut().insert(partition.dir().folder(), first_dirty);
-    let is_ahead = |shard: &Rc<Shard>| -> storage::disk::LocalFuture<'static, ()> {
-        shard.cleaning.is_ahead.set(true);
-        Box::pin(std::future::ready(()))
-    };
-    shard.on(0, is_ahead).await;
-}
-
-async fn keep_checkpoints(shard: Rc<Shard>) {
-    while !shard.is_closing() {
-        host().sleep(CHECKPOINT_EVERY).await;
-        if shard.cleaning.is_ahead.replace(false)
-            && let Some(_turn) = shard.turn_to_note().await
-            && let Err(error) = shard.save_cleaner_offsets().await
-        {
-            tracing::warn!(%error, "cleaner-offset-checkpoint cannot be written");
-        }
-    }
-}
-
-impl Shard {
-    /// Where clean parts end, as the last run wrote it down. What cannot be read costs another compaction.
-    pub(super) async fn load_cleaner_offsets(&self, home: &Home) -> Result<(), Error> {
-        let Some(bytes) = read_whole(&*home.disk, CLEANER_OFFSETS, CHECKPOINT_BYTES_MAX).await? else {
-            return Ok(());
-        };
-        let lines = parse_offsets(&bytes).unwrap_or_else(|damage| {
-            tracing::warn!(%damage, "cleaner-offset-checkpoint cannot be read");
-            Vec::new()
-        });
-        let folder = |line: &PartitionOffset| {
-            LogDir { topic: line.topic.clone(), partition: line.partition, topic_id: Uuid::ZERO }.folder()
-        };
-        home.cleaned.borrow_mut().extend(lines.into_iter().map(|line| (folder(&line), line.offset)));
-        Ok(())
-    }
-
-    /// Core 0: Kafka's checkpoint files, one a directory, from what all cores know.
-    pub(super) async fn save_cleaner_offsets(self: &Rc<Self>) -> Result<(), Error> {
-        let told = self
-            .on_every_core(|shard| {
-                let lines: Vec<_> = shard.homes.iter().map(|home| shard.cleaned_in(home)).collect();
-                Box::pin(std::future::ready(lines))
-            })
-            .await;
-        for (at, home) in self.homes.iter().enumerate() {
-            let lines: Vec<PartitionOffset> = told.iter().flat_map(|core| core[at].clone()).collect();
-            write_atomically(&*home.disk, CLEANER_OFFSETS, print_offsets(&lines)).await?;
-        }
-        Ok(())
-    }
-
-    /// Of the partitions that are this core's.
-    fn cleaned_in(&self, home: &Home) -> Vec<PartitionOffset> {
-        let (known, cleaned) = (home.known.borrow(), home.cleaned.borrow());
-        let line = |(folder, offset): (&String, &i64)| {
-            let entry = known.get(folder)?;
-            Some(PartitionOffset { topic: entry.topic.clone(), partition: entry.partition, offset: *offset })
-        };
-        cleaned.iter().filter_map(line).collect()
-    }
 }
 
 #[cfg(test)]

@@ -81,6 +81,7 @@ struct Member {
 struct Session {
     epoch: i32,
     uses_ids: bool,
+    is_follower: bool,
     created_ms: i64,
     used_ms: i64,
     /// In the order they are served: who got data goes to the back.
@@ -95,6 +96,8 @@ pub(crate) struct Asked {
     pub(crate) session_id: i32,
     pub(crate) epoch: i32,
     pub(crate) uses_ids: bool,
+    /// From a broker that is authorized to replicate.
+    pub(crate) is_follower: bool,
     pub(crate) partitions: Vec<(Key, Wanted)>,
     pub(crate) forgotten: Vec<Key>,
 }
@@ -113,6 +116,7 @@ enum Kind {
     /// Everything is said; a session may begin with this answer.
     Full {
         uses_ids: bool,
+        is_follower: bool,
     },
     Incremental {
         id: i32,
@@ -182,8 +186,8 @@ impl Sessions {
     pub(crate) fn plan(&mut self, asked: Asked, now_ms: i64) -> Result<Plan, ErrorCode> {
         if !asked.continues() {
             self.open.remove(&asked.session_id);
-            let uses_ids = asked.uses_ids;
-            let kind = if asked.epoch == FINAL_EPOCH { Kind::Sessionless } else { Kind::Full { uses_ids } };
+            let full = Kind::Full { uses_ids: asked.uses_ids, is_follower: asked.is_follower };
+            let kind = if asked.epoch == FINAL_EPOCH { Kind::Sessionless } else { full };
             return Ok(Plan { partitions: last_of_each(asked.partitions), kind });
         }
         let id = asked.session_id;
@@ -218,8 +222,8 @@ impl Sessions {
         let all = || said.iter().map(|said| Some(said.error)).collect();
         match plan.kind {
             Kind::Sessionless => Told { session_id: 0, errors: all() },
-            Kind::Full { uses_ids } => {
-                let session_id = self.begin(plan, said, uses_ids, new_id, now_ms);
+            Kind::Full { uses_ids, is_follower } => {
+                let session_id = self.begin(plan, said, uses_ids, is_follower, new_id, now_ms);
                 Told { session_id, errors: all() }
             }
             Kind::Incremental { id } => match self.open.get_mut(&id) {
@@ -240,10 +244,11 @@ impl Sessions {
         plan: &Plan,
         said: &[Said],
         uses_ids: bool,
+        is_follower: bool,
         mut new_id: impl FnMut() -> i32,
         now_ms: i64,
     ) -> i32 {
-        if !self.make_room(plan.partitions.len(), now_ms) {
+        if !self.make_room(is_follower, plan.partitions.len(), now_ms) {
             return 0;
         }
         let id = loop {
@@ -256,6 +261,7 @@ impl Sessions {
         let mut session = Session {
             epoch: next_epoch(INITIAL_EPOCH),
             uses_ids,
+            is_follower,
             created_ms: now_ms,
             used_ms: now_ms,
             members: BTreeMap::new(),
@@ -272,16 +278,19 @@ impl Sessions {
     }
 
     /// For a session of so many partitions. Kafka: an idle one goes, or else a smaller one that is no longer new.
-    fn make_room(&mut self, partitions: usize, now_ms: i64) -> bool {
+    /// A follower displaces any consumer, and no consumer displaces an active follower.
+    fn make_room(&mut self, is_follower: bool, partitions: usize, now_ms: i64) -> bool {
         if self.open.len() < self.slots {
             return true;
         }
         let longest_idle = self.open.iter().min_by_key(|(id, session)| (session.used_ms, **id));
         let idle = longest_idle.filter(|(_, session)| session.used_ms + EVICTABLE_AFTER_MS <= now_ms);
         let is_new = |session: &Session| session.used_ms - session.created_ms <= EVICTABLE_AFTER_MS;
-        let settled = self.open.iter().filter(|(_, session)| !is_new(session));
-        let smallest = settled.min_by_key(|(id, session)| (session.members.len(), **id));
-        let smaller = smallest.filter(|(_, session)| session.members.len() < partitions);
+        let is_evictable = |session: &Session| !is_new(session) || (is_follower && !session.is_follower);
+        let worth = |session: &Session| (session.is_follower, session.members.len());
+        let evictable = self.open.iter().filter(|(_, session)| is_evictable(session));
+        let smallest = evictable.min_by_key(|(id, session)| (worth(session), **id));
+        let smaller = smallest.filter(|(_, session)| worth(session) < (is_follower, partitions));
         let evicted = idle.or(smaller).map(|(id, _)| *id);
         evicted.is_some_and(|id| self.open.remove(&id).is_some())
     }
@@ -372,7 +381,7 @@ mod tests {
 
     fn asked(session_id: i32, epoch: i32, partitions: &[i32]) -> Asked {
         let partitions = partitions.iter().map(|index| (key(*index), wanted(0))).collect();
-        Asked { session_id, epoch, uses_ids: false, partitions, forgotten: Vec::new() }
+        Asked { session_id, epoch, uses_ids: false, is_follower: false, partitions, forgotten: Vec::new() }
     }
 
     fn said(high_watermark: i64, has_records: bool) -> Said {
@@ -515,6 +524,18 @@ mod tests {
         assert_eq!(begin(&mut sessions, &[0, 1], now_ms), 0, "it is no smaller");
         assert_eq!(begin(&mut sessions, &[0, 1, 2], now_ms), 8);
         assert_eq!(sessions.plan(asked(id, 2, &[]), now_ms), Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND));
+    }
+
+    #[test]
+    fn a_follower_displaces_a_consumer_and_is_not_displaced_by_one() {
+        let mut sessions = Sessions::new(0, 1, 1);
+        started(&mut sessions, &[0, 1, 2]);
+        let plan = sessions.plan(Asked { is_follower: true, ..asked(0, 0, &[0]) }, 1).unwrap();
+        assert_eq!(sessions.answer(&plan, &[said(0, false)], || 8, 1).session_id, 8);
+        let now_ms = 2 * EVICTABLE_AFTER_MS;
+        assert!(sessions.plan(asked(8, 1, &[]), now_ms).is_ok());
+        let plan = sessions.plan(asked(0, 0, &[0, 1, 2]), now_ms).unwrap();
+        assert_eq!(sessions.answer(&plan, &[said(0, false); 3], || 9, now_ms).session_id, 0);
     }
 
     #[test]

@@ -17,14 +17,20 @@ use storage::disk::Class;
 use super::throttles::Side;
 use super::{PartitionId, Shard};
 use crate::config::membership::Address;
+use crate::log_limit::FailureStreak;
 use crate::partition::Partition;
 use crate::partition::follow::Wanted;
-use crate::peer::{Peer, PeerError};
+use crate::patience::before;
+use crate::peer::Peer;
 
+mod failures;
 mod out_of_range;
 mod session;
+mod tiered;
 
+use failures::{FetchError, Health, Reporter};
 use session::Session;
+use tiered::TieredTopics;
 
 /// What one core follows, by leader.
 #[derive(Default)]
@@ -32,33 +38,30 @@ pub(crate) struct Following {
     leaders: RefCell<BTreeMap<i32, Rc<Leader>>>,
     /// Answers that are being taken in.
     taking: Cell<usize>,
+    reporter: Reporter,
+    tiered: TieredTopics,
 }
 
 /// Another broker, and what this core fetches from it.
 #[derive(Default)]
 struct Leader {
+    id: i32,
     partitions: RefCell<BTreeMap<PartitionId, Rc<Followed>>>,
+    /// Of fetches as a whole.
+    failures: FailureStreak,
 }
 
 struct Followed {
     partition: Rc<Partition>,
     /// After something went wrong with it.
     rests_until_ns: Cell<u64>,
+    /// Opening or flushing its log takes long: the other partitions no longer wait for it.
+    is_slow: Cell<bool>,
+    health: Health,
 }
 
 /// The partitions of one fetch.
 type Asked = BTreeMap<PartitionId, (Rc<Followed>, Wanted)>;
-
-/// What a fetch came to.
-#[derive(Debug, thiserror::Error)]
-enum FollowError {
-    #[error("{0}")]
-    Peer(#[from] PeerError),
-    #[error("{0}")]
-    Session(ErrorCode),
-    #[error("an answer that makes no sense: {0}")]
-    Malformed(String),
-}
 
 impl Shard {
     /// A partition of this core is followed from a leader, or (None) from nobody any more.
@@ -76,15 +79,22 @@ impl Shard {
         }
         let Some(leader) = leader else { return };
         let is_new = !leaders.contains_key(&leader);
-        let from = leaders.entry(leader).or_default().clone();
+        let from = leaders
+            .entry(leader)
+            .or_insert_with(|| Rc::new(Leader { id: leader, ..Leader::default() }))
+            .clone();
         drop(leaders);
         let partition = partition.clone();
-        from.partitions
-            .borrow_mut()
-            .entry(id)
-            .or_insert_with(|| Rc::new(Followed { partition, rests_until_ns: Cell::new(0) }));
+        from.partitions.borrow_mut().entry(id).or_insert_with(|| {
+            Rc::new(Followed {
+                partition,
+                rests_until_ns: Cell::new(0),
+                is_slow: Cell::new(false),
+                health: Health::default(),
+            })
+        });
         if is_new {
-            host().spawn(Class::Append, Box::pin(self.clone().fetch_from(leader, from)));
+            host().spawn(Class::Append, Box::pin(self.clone().fetch_from(from)));
         }
     }
 
@@ -96,36 +106,55 @@ impl Shard {
     }
 
     /// As long as there is something to follow.
-    async fn fetch_from(self: Rc<Self>, leader: i32, from: Rc<Leader>) {
-        let mut session = Session::default();
-        let mut peer: Option<Peer> = None;
+    async fn fetch_from(self: Rc<Self>, from: Rc<Leader>) {
+        let mut connection: Option<(Peer, Session)> = None;
         while !self.is_closing() && !from.partitions.borrow().is_empty() {
-            let Some(address) = self.address_of(leader) else {
-                host().sleep(LOOK_EVERY).await;
+            let began_ns = host().now_ns();
+            let Err(error) = self.connect_and_fetch(&from, &mut connection).await else { continue };
+            if let Some((_, session)) = &mut connection
+                && error.is_lost_session()
+                && session.is_incremental()
+            {
+                session.begin_anew();
                 continue;
-            };
-            let client_id = || format!("broker-{}-fetcher-{}", self.config.node_id, self.core);
-            let known = peer.take().filter(|peer| *peer.address() == address);
-            let mut asked = known.unwrap_or_else(|| {
-                session = Session::default();
-                Peer::new(address, client_id(), &self.credentials.borrow())
-            });
-            match self.fetch_once(&from, &mut session, &mut asked).await {
-                Ok(()) => peer = Some(asked),
-                Err(error) => {
-                    tracing::debug!(leader, %error, "followers fetch nothing");
-                    session = Session::default();
-                    let is_fault = !matches!(error, FollowError::Session(_));
-                    if is_fault {
-                        host().sleep(self.config.replication.fetch_backoff).await;
-                    } else {
-                        peer = Some(asked);
-                    }
-                }
             }
+            connection = None;
+            self.metrics.replication.fetch_failures.add(1);
+            failures::fetch_failed(&from.failures, from.id, began_ns, &error);
+            let is_unknown = matches!(error, FetchError::NoEndpoint);
+            host().sleep(if is_unknown { LOOK_EVERY } else { self.config.replication.fetch_backoff }).await;
         }
         // Order: nobody can have been added since the last look, or there would be one to follow.
-        self.following.leaders.borrow_mut().remove(&leader);
+        self.following.leaders.borrow_mut().remove(&from.id);
+    }
+
+    async fn connect_and_fetch(
+        self: &Rc<Self>,
+        from: &Leader,
+        connection: &mut Option<(Peer, Session)>,
+    ) -> Result<(), FetchError> {
+        let address = self.address_of(from.id).ok_or(FetchError::NoEndpoint)?;
+        connection.take_if(|(peer, _)| *peer.address() != address);
+        let (peer, session) = connection.get_or_insert_with(|| {
+            let client_id = format!("broker-{}-fetcher-{}", self.config.node_id, self.core);
+            (Peer::new(address, client_id, &self.credentials.borrow()), Session::default())
+        });
+        self.fetch_once(from, session, peer).await
+    }
+
+    /// Updates the gauge of stuck replicas and warns of tiered topics. Called periodically.
+    pub(super) fn watch_replicas(&self) {
+        let mut stuck = self.partitions.borrow().values().filter(|it| it.is_given_up.get()).count();
+        for from in self.following.leaders.borrow().values() {
+            let is_stuck = |it: &&Rc<Followed>| {
+                (from.failures.is_lasting() || it.health.is_stuck()) && !it.partition.is_given_up.get()
+            };
+            stuck += from.partitions.borrow().values().filter(is_stuck).count();
+        }
+        self.metrics.replication.stuck_replicas.set(stuck as u64);
+        if self.core == 0 {
+            self.following.tiered.warn(&self.image.borrow(), self.config.node_id, host().now_ns());
+        }
     }
 
     /// Once the core closes: nothing more comes into logs that others lead.
@@ -145,12 +174,12 @@ impl Shard {
 
     async fn fetch_once(
         self: &Rc<Self>,
-        from: &Rc<Leader>,
+        from: &Leader,
         session: &mut Session,
         peer: &mut Peer,
-    ) -> Result<(), FollowError> {
+    ) -> Result<(), FetchError> {
         let rules = &self.config.replication;
-        let asked = self.ready_to_ask(from).await;
+        let asked = self.ready_to_ask(from, peer).await?;
         let wanted: Vec<_> = asked.iter().map(|(id, (_, wanted))| (*id, *wanted)).collect();
         if wanted.is_empty() {
             host().sleep(LOOK_EVERY).await;
@@ -160,12 +189,97 @@ impl Shard {
         let patience = rules.fetch_wait_max + rules.socket_timeout;
         let (version, body) = peer.ask_undecoded(&request, patience).await?;
         let answer = FetchResponseView::parse(&body, version)
-            .map_err(|error| FollowError::Malformed(error.to_string()))?;
+            .map_err(|error| FetchError::Malformed(error.to_string()))?;
         if answer.error_code.is_err() {
-            return Err(FollowError::Session(answer.error_code));
+            return Err(FetchError::Refused(answer.error_code));
         }
         session.heard(answer.session_id, wanted);
+        let heard_ns = host().now_ns();
         self.following.taking.set(self.following.taking.get() + 1);
+        let taken = self.take_all(from, &asked, &answer, session, peer).await;
+        self.following.taking.set(self.following.taking.get() - 1);
+        taken?;
+        failures::fetch_succeeded(&from.failures, from.id);
+        let has_recovered = |it: &Followed| it.health.is_failing() && it.rests_until_ns.get() < heard_ns;
+        for (followed, wanted) in asked.values().filter(|(it, _)| has_recovered(it)) {
+            self.following.reporter.fetched(&followed.health, &followed.partition, from.id, *wanted);
+        }
+        Ok(())
+    }
+
+    /// What to ask a leader for, once what came before is written.
+    async fn ready_to_ask(self: &Rc<Self>, from: &Leader, peer: &mut Peer) -> Result<Asked, FetchError> {
+        let now_ns = host().now_ns();
+        let is_due = |it: &Followed| it.rests_until_ns.get() <= now_ns;
+        let is_busy = |it: &&Rc<Followed>| is_due(it) && it.partition.wanted().is_none();
+        let busy: Vec<Rc<Followed>> = from.partitions.borrow().values().filter(is_busy).cloned().collect();
+        let deadline_ns = now_ns + WRITE_WAIT_MAX.as_nanos() as u64;
+        for followed in busy.iter().take_while(|_| !self.is_closing()) {
+            match self.prepare(from, followed, peer, deadline_ns).await {
+                Some(prepared) => self.back_off_after(prepared, from, followed)?,
+                None => break,
+            }
+        }
+        if busy.iter().any(|it| it.partition.has_stale_checkpoints()) {
+            self.save_stale_checkpoints();
+        }
+        // Order: after the last wait, so that each is asked for where it is led in the epoch that is named.
+        let (partitions, node_id) = (from.partitions.borrow(), self.config.node_id);
+        let due = partitions
+            .iter()
+            .filter(|(id, it)| is_due(it) && !self.is_throttled(Side::Follower, **id, node_id));
+        Ok(due.filter_map(|(id, it)| Some((*id, (it.clone(), it.partition.begin_fetch()?)))).collect())
+    }
+
+    /// Does what a partition needs before its next fetch. `None`: the deadline has passed.
+    async fn prepare(
+        self: &Rc<Self>,
+        from: &Leader,
+        followed: &Rc<Followed>,
+        peer: &mut Peer,
+        deadline_ns: u64,
+    ) -> Option<Result<(), FetchError>> {
+        let (partition, reporter) = (&followed.partition, &self.following.reporter);
+        if partition.is_given_up.get() {
+            return Some(Err(FetchError::Damaged));
+        }
+        if followed.is_slow.get() {
+            reporter.failed(&followed.health, partition, from.id, &FetchError::SlowDisk);
+            return Some(Ok(()));
+        }
+        let Some(written) = before(deadline_ns, partition.until_written()).await else {
+            followed.is_slow.set(true);
+            let followed = followed.clone();
+            let waiting = async move {
+                // A failure that lasts is met again by the next attempt.
+                let _ = followed.partition.until_written().await;
+                followed.is_slow.set(false);
+            };
+            host().spawn(Class::Append, Box::pin(waiting));
+            return None;
+        };
+        if let Err(error) = written {
+            return Some(Err(FetchError::Storage(error)));
+        }
+        if partition.has_stale_checkpoints() {
+            reporter.failed(&followed.health, partition, from.id, &FetchError::StaleCheckpoints);
+        } else if partition.has_doubtful_start() {
+            if host().now_ns() >= deadline_ns {
+                return None;
+            }
+            return Some(self.check_start(partition, peer).await);
+        }
+        Some(Ok(()))
+    }
+
+    async fn take_all(
+        self: &Rc<Self>,
+        from: &Leader,
+        asked: &Asked,
+        answer: &FetchResponseView<'_>,
+        session: &mut Session,
+        peer: &mut Peer,
+    ) -> Result<(), FetchError> {
         for topic in answer.topics() {
             let TopicKey::Id(topic_id) = topic.key else { continue };
             for found in topic.partitions {
@@ -173,40 +287,20 @@ impl Shard {
                 let Some((followed, wanted)) = asked.get(&id) else { continue };
                 self.count_throttled(Side::Follower, id, self.config.node_id, found.records_at.len());
                 self.metrics.replicated_bytes.add(found.records_at.len() as u64);
+                if !found.records_at.is_empty() {
+                    session.served(id);
+                }
                 if followed.partition.log_as_asked(*wanted).is_none() {
                     // The leader would not say its high watermark a second time.
                     session.begin_anew();
-                } else if let Err(why) = self.take(&followed.partition, *wanted, &found, peer).await {
-                    self.let_rest(followed, &why);
+                    continue;
                 }
-                // It may have become this broker's to lead while it was cut.
-                if followed.partition.check_led().is_ok() {
-                    self.follow_coordinator(id, true);
-                }
+                let taken = self.take(&followed.partition, *wanted, &found, peer).await;
+                self.resume_leading(&followed.partition);
+                self.back_off_after(taken, from, followed)?;
             }
         }
-        self.following.taking.set(self.following.taking.get() - 1);
         Ok(())
-    }
-
-    /// What to ask a leader for, once what came before is written.
-    async fn ready_to_ask(&self, from: &Leader) -> Asked {
-        let now_ns = host().now_ns();
-        let is_due = |it: &Followed| it.rests_until_ns.get() <= now_ns;
-        let is_busy = |it: &&Rc<Followed>| is_due(it) && it.partition.wanted().is_none();
-        let busy: Vec<Rc<Followed>> = from.partitions.borrow().values().filter(is_busy).cloned().collect();
-        for followed in busy.iter().take_while(|_| !self.is_closing()) {
-            followed.partition.until_written().await;
-            if followed.partition.wanted().is_none() {
-                self.let_rest(followed, "its log takes nothing");
-            }
-        }
-        // Order: after the last wait, so that each is asked for where it is led in the epoch that is named.
-        let (partitions, node_id) = (from.partitions.borrow(), self.config.node_id);
-        let due = partitions
-            .iter()
-            .filter(|(id, it)| is_due(it) && !self.is_throttled(Side::Follower, **id, node_id));
-        due.filter_map(|(id, it)| Some((*id, (it.clone(), it.partition.wanted()?)))).collect()
     }
 
     /// Takes in what came for one partition.
@@ -216,22 +310,47 @@ impl Shard {
         asked: Wanted,
         found: &FetchedPartition<'_>,
         peer: &mut Peer,
-    ) -> Result<(), String> {
+    ) -> Result<(), FetchError> {
         let Some(log) = partition.log_as_asked(asked).filter(|_| !self.is_closing()) else { return Ok(()) };
         match found.error_code {
-            ErrorCode::NONE => partition.take_fetched(log, found).await,
+            ErrorCode::NONE => Ok(partition.take_fetched(log, asked, found).await?),
             ErrorCode::OFFSET_OUT_OF_RANGE => self.restart(partition, asked, peer).await,
-            error => Err(error.name().to_owned()),
+            error => Err(FetchError::of_partition(error)),
         }
     }
 
-    fn let_rest(&self, followed: &Followed, why: &str) {
-        tracing::debug!(partition = %followed.partition.dir(), why, "not followed for a moment");
-        let rest_ns = self.config.replication.fetch_backoff.as_nanos() as u64;
-        followed.rests_until_ns.set(host().now_ns() + rest_ns);
+    /// A partition may have become this broker's to lead while it was cut.
+    fn resume_leading(self: &Rc<Self>, partition: &Partition) {
+        if partition.check_led().is_ok() {
+            self.follow_coordinator(
+                PartitionId { topic: partition.dir().topic_id, index: partition.index },
+                true,
+            );
+        }
+    }
+
+    /// A partition that failed rests while the others go on. A failed connection concerns them all.
+    fn back_off_after(
+        &self,
+        outcome: Result<(), FetchError>,
+        from: &Leader,
+        followed: &Followed,
+    ) -> Result<(), FetchError> {
+        match outcome {
+            Ok(()) | Err(FetchError::Peer(_)) => outcome,
+            Err(error) => {
+                self.metrics.replication.fetch_failures.add(1);
+                self.following.reporter.failed(&followed.health, &followed.partition, from.id, &error);
+                let rest_ns = self.config.replication.fetch_backoff.as_nanos() as u64;
+                followed.rests_until_ns.set(host().now_ns() + rest_ns);
+                Ok(())
+            }
+        }
     }
 }
 
+/// How long a fetch waits for logs to open or flush before it goes without them.
+const WRITE_WAIT_MAX: Duration = Duration::from_secs(1);
 const END_STEP: Duration = Duration::from_millis(1);
 /// How often it is looked for a leader's address, or for a log that can be opened.
 const LOOK_EVERY: Duration = Duration::from_millis(100);

@@ -18,6 +18,7 @@ use reactor::host;
 use storage::disk::Class;
 
 use super::{PartitionId, Shard, here};
+use crate::log_limit::FailureStreak;
 use crate::partition::Partition;
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -28,7 +29,8 @@ const TELL_EVERY: Duration = Duration::from_millis(500);
 pub(crate) fn repair(partition: Rc<Partition>) {
     if !partition.is_given_up.replace(true) {
         let id = PartitionId { topic: partition.dir().topic_id, index: partition.index };
-        let repair = Repair { shard: here(), id, partition };
+        let repair = Repair { shard: here(), id, partition, failures: FailureStreak::default() };
+        repair.shard.metrics.replication.repairs.add(1);
         host().spawn(Class::Background, Box::pin(async move { _ = repair.begin().await }));
     }
 }
@@ -41,7 +43,12 @@ impl Shard {
         partition: &Rc<Partition>,
         registered: &Registered,
     ) {
-        let repair = Repair { shard: self.clone(), id, partition: partition.clone() };
+        let repair = Repair {
+            shard: self.clone(),
+            id,
+            partition: partition.clone(),
+            failures: FailureStreak::default(),
+        };
         if repair.is_back_in_sync(registered) {
             host().spawn(Class::Background, Box::pin(repair.end()));
         }
@@ -52,6 +59,7 @@ struct Repair {
     shard: Rc<Shard>,
     id: PartitionId,
     partition: Rc<Partition>,
+    failures: FailureStreak,
 }
 
 impl Repair {
@@ -65,9 +73,12 @@ impl Repair {
             host().sleep(LOOK_EVERY).await;
         }
         self.assign(self.in_repair()).await?;
-        if let Err(error) = self.partition.begin_anew().await {
-            tracing::error!(partition = %dir, %error, "a damaged copy cannot be set aside");
-            return None;
+        while let Err(error) = self.partition.begin_anew().await {
+            if self.failures.failed(host().now_ns()).is_some() {
+                tracing::error!(partition = %dir, %error, "failed to remove the damaged replica; retrying");
+            }
+            host().sleep(TELL_EVERY).await;
+            self.registered()?;
         }
         tracing::warn!(partition = %dir, "a damaged copy is made anew from other brokers'");
         self.partition.is_given_up.set(false);
@@ -113,8 +124,11 @@ impl Repair {
 
     async fn tell(&self, directory: Uuid) {
         let assignment = Assignment { topic_id: self.id.topic, partition: self.id.index, directory };
-        if let Err(error) = self.shard.assign_to_dirs(vec![assignment]).await {
-            tracing::warn!(%error, "the controller does not hear where a copy lies");
+        if let Err(error) = self.shard.assign_to_dirs(vec![assignment]).await
+            && self.failures.failed(host().now_ns()).is_some()
+        {
+            let partition = self.partition.dir();
+            tracing::warn!(%partition, %error, "failed to report the replica's directory to the controller; retrying");
         }
     }
 }

@@ -34,6 +34,7 @@ pub(super) fn start(shard: &Rc<Shard>) {
                 for home in &shard.homes {
                     check(&shard, home).await;
                 }
+                check_replica_files(&shard).await;
                 host().sleep(Duration::from_millis(shard.config.log_retention_check_interval_ms)).await;
             }
         }),
@@ -57,6 +58,19 @@ async fn check(shard: &Rc<Shard>, home: &Rc<Home>) {
     }
 }
 
+/// A replica whose files were removed while it is open would stay in the ISR until somebody reads it.
+async fn check_replica_files(shard: &Shard) {
+    let replicas: Vec<_> = shard.partitions.borrow().values().filter(|it| !it.is_alone()).cloned().collect();
+    for partition in replicas.iter().take_while(|_| !shard.is_closing()) {
+        if let Some(log) = partition.log().filter(|_| !partition.is_given_up.get())
+            && let Err(error) = log.check_files().await
+        {
+            partition.unreadable(&log, &error).await;
+        }
+        host().breathe().await;
+    }
+}
+
 /// Which of the next few logs have something to let go, and the last folder that was looked at.
 fn overdue_after(shard: &Shard, home: &Home, folder: Option<&str>) -> (Vec<PartitionId>, Option<String>) {
     let known = home.known.borrow();
@@ -74,15 +88,15 @@ fn overdue_after(shard: &Shard, home: &Home, folder: Option<&str>) -> (Vec<Parti
 
 fn is_overdue(shard: &Shard, id: PartitionId, entry: &Entry) -> bool {
     let Some(settings) = shard.topic_settings(id.topic) else { return false };
-    let log = shard.partitions.borrow().get(&id).and_then(|partition| partition.log());
-    let (segments, start_offset, durable_offset) = match log {
-        Some(log) => (log.segments(), log.start_offset(), log.durable_offset()),
+    let open = shard.partitions.borrow().get(&id).and_then(|it| Some((it.log()?, it.clone())));
+    let (segments, start_offset, high_watermark) = match open {
+        Some((log, partition)) => (log.segments(), log.start_offset(), partition.high_watermark(&log)),
         None => {
             let segments: Vec<SegmentInfo> = entry.segment_infos().collect();
             (segments, entry.log_start_offset, entry.recovery.offset)
         }
     };
-    due(&segments, start_offset, durable_offset, &settings.limits(), host().wall_ms()).segments > 0
+    due(&segments, start_offset, high_watermark, &settings.limits(), host().wall_ms()).segments > 0
 }
 
 /// After a stop that was not clean, a log may lie there that no catalogue tells of. Once it is open, one will.

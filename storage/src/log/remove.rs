@@ -44,15 +44,30 @@ impl Log {
     /// Lets go what is beyond the limits, and what lies below the log's start. Segments leave the log at once; what is
     /// left to do is upkeep, and [`Self::sweep`] later.
     pub fn expire(self: &Rc<Self>, limits: Limits, now_ms: i64) -> LocalFuture<'static, Result<Due, Error>> {
-        let log = Rc::clone(self);
+        self.expire_below(i64::MAX, limits, now_ms)
+    }
+
+    /// As [`Self::expire`], for a replicated log: a segment that reaches beyond the high watermark stays.
+    pub fn expire_below(
+        self: &Rc<Self>,
+        high_watermark: i64,
+        limits: Limits,
+        now_ms: i64,
+    ) -> LocalFuture<'static, Result<Due, Error>> {
+        let (log, end_offset) = (Rc::clone(self), self.end_offset());
         Box::pin(async move {
             let times = log.times_of_files(&limits).await?;
+            // A truncation invalidates the high watermark.
+            if log.state.borrow().is_truncating || log.end_offset() < end_offset {
+                return Ok(Due { segments: 0, bytes: 0, start_offset: log.start_offset() });
+            }
             let mut segments = log.segments();
             for segment in segments.iter_mut().filter(|segment| !is_time(segment.max_timestamp)) {
                 // Kafka: where no record has a time, that of the file counts.
                 segment.max_timestamp = times.get(&segment.base_offset).copied().unwrap_or(now_ms);
             }
-            let due = due(&segments, log.start_offset(), log.durable_offset(), &limits, now_ms);
+            let bound = log.durable_offset().min(high_watermark);
+            let due = due(&segments, log.start_offset(), bound, &limits, now_ms);
             if due.segments > 0 {
                 log.delete_before(due.start_offset, now_ms)?;
             }

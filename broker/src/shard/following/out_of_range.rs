@@ -1,4 +1,4 @@
-//! A follower whose log and its leader's have nothing in common: it begins anew where the leader's begins.
+//! A follower whose log does not fit its leader's, by offsets alone: it asks where the leader's begins and ends.
 
 use std::rc::Rc;
 
@@ -6,8 +6,10 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
+use super::failures::FetchError;
 use crate::partition::Partition;
-use crate::partition::follow::{Cut, Wanted};
+use crate::partition::follow::Wanted;
+use crate::partition::truncation::Cut;
 use crate::peer::Peer;
 use crate::shard::Shard;
 
@@ -21,32 +23,56 @@ impl Shard {
         partition: &Rc<Partition>,
         asked: Wanted,
         peer: &mut Peer,
-    ) -> Result<(), String> {
-        let leader_end = self.offset_of_leader(partition, LATEST, peer).await?;
-        let start = self.offset_of_leader(partition, EARLIEST, peer).await?;
+    ) -> Result<(), FetchError> {
+        let end = self.offset_of_leader(partition, asked, LATEST, peer).await?;
+        let start = self.offset_of_leader(partition, asked, EARLIEST, peer).await?;
         let Some(log) = partition.log_as_asked(asked) else { return Ok(()) };
-        let cut = if leader_end < log.end_offset() {
-            tracing::warn!(partition = %partition.dir(), leader_end, end = log.end_offset(), "the leader has less: the log is cut");
-            partition.cut(&log, Cut::To(leader_end)).await
-        } else {
-            if start <= log.end_offset() {
-                return Ok(());
-            }
+        if end < asked.offset {
+            return Ok(partition.truncate_diverged(&log, end).await?);
+        }
+        if start > asked.offset {
             tracing::info!(partition = %partition.dir(), start, "the leader's log begins later: this one begins anew");
-            partition.cut(&log, Cut::AnewAt(start)).await
+            partition.cut(&log, Cut::AnewAt(start)).await?;
+            return Ok(partition.check_start(&log, asked.leader_epoch, start).await?);
+        }
+        // A leader cannot place an epoch later than its own, and will refuse every fetch that names one.
+        if asked.last_epoch > asked.leader_epoch
+            && !partition.is_electable()
+            && let Some((_, offset)) = log.end_offset_for_epoch(asked.leader_epoch)
+        {
+            return Ok(partition.truncate_diverged(&log, offset).await?);
+        }
+        Err(FetchError::OutOfRange { start, end })
+    }
+
+    /// See [`Partition::has_doubtful_start`].
+    pub(super) async fn check_start(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        peer: &mut Peer,
+    ) -> Result<(), FetchError> {
+        let Some(asked) = partition.position() else { return Ok(()) };
+        let start = match self.offset_of_leader(partition, asked, EARLIEST, peer).await {
+            // Fetching needs fewer rights than this precaution, and Kafka does without it.
+            Err(FetchError::Unauthorized(_)) => asked.log_start_offset,
+            start => start?,
         };
-        cut.map_err(|error| error.to_string())
+        let Some(log) = partition.log_as_asked(asked).filter(|_| !self.is_closing()) else { return Ok(()) };
+        let checked = partition.check_start(&log, asked.leader_epoch, start).await;
+        self.resume_leading(partition);
+        Ok(checked?)
     }
 
     async fn offset_of_leader(
         &self,
         partition: &Partition,
+        asked: Wanted,
         timestamp: i64,
         peer: &mut Peer,
-    ) -> Result<i64, String> {
+    ) -> Result<i64, FetchError> {
         let asked = ListOffsetsPartition {
             partition_index: partition.index,
-            current_leader_epoch: partition.leader_epoch.get(),
+            current_leader_epoch: asked.leader_epoch,
             timestamp,
         };
         let topic = ListOffsetsTopic { name: partition.topic.to_string(), partitions: vec![asked] };
@@ -55,14 +81,13 @@ impl Shard {
             topics: vec![topic],
             ..ListOffsetsRequest::default()
         };
-        let patience = self.config.replication.socket_timeout;
-        let answer: ListOffsetsResponse =
-            peer.ask(&request, patience).await.map_err(|error| error.to_string())?;
-        let found = answer.topics.first().and_then(|topic| topic.partitions.first());
-        match found {
-            Some(found) if found.error_code == 0 => Ok(found.offset),
-            Some(found) => Err(ErrorCode(found.error_code).name().to_owned()),
-            None => Err("no answer for it".to_owned()),
+        let answer: ListOffsetsResponse = peer.ask(&request, self.config.replication.socket_timeout).await?;
+        match answer.topics.first().and_then(|topic| topic.partitions.first()) {
+            Some(found) if found.error_code != 0 => {
+                Err(FetchError::of_partition(ErrorCode(found.error_code)))
+            }
+            Some(found) if found.offset >= 0 => Ok(found.offset),
+            _ => Err(FetchError::Malformed("ListOffsets returned no offset".to_owned())),
         }
     }
 }

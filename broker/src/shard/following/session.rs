@@ -17,6 +17,10 @@ pub(super) struct Session {
     epoch: i32,
     /// What the leader knows of it.
     told: BTreeMap<PartitionId, Wanted>,
+    /// In which turn each partition last got records. A leader fills its response in the order of the
+    /// request, so those that have waited longest go first.
+    served_in: BTreeMap<PartitionId, u64>,
+    turns: u64,
 }
 
 impl Session {
@@ -28,24 +32,30 @@ impl Session {
         broker_epoch: i64,
         rules: &Replication,
     ) -> FetchRequest {
-        let mut topics: BTreeMap<Uuid, Vec<FetchPartition>> = BTreeMap::new();
-        for (id, wanted) in wanted.iter().filter(|(id, wanted)| self.told.get(id) != Some(wanted)) {
-            topics.entry(id.topic).or_default().push(FetchPartition {
-                partition: id.index,
-                current_leader_epoch: wanted.leader_epoch,
-                fetch_offset: wanted.offset,
-                last_fetched_epoch: wanted.last_epoch,
-                log_start_offset: wanted.log_start_offset,
-                partition_max_bytes: rules.fetch_max_bytes,
-                ..FetchPartition::default()
-            });
+        let mut changed: Vec<_> =
+            wanted.iter().filter(|(id, wanted)| self.told.get(id) != Some(wanted)).copied().collect();
+        if !self.is_incremental() {
+            changed.sort_by_key(|(id, _)| self.served_in.get(id));
         }
+        let partition = |(id, wanted): &(PartitionId, Wanted)| FetchPartition {
+            partition: id.index,
+            current_leader_epoch: wanted.leader_epoch,
+            fetch_offset: wanted.offset,
+            last_fetched_epoch: wanted.last_epoch,
+            log_start_offset: wanted.log_start_offset,
+            partition_max_bytes: rules.fetch_max_bytes,
+            ..FetchPartition::default()
+        };
+        let topics = changed.chunk_by(|(one, _), (next, _)| one.topic == next.topic).map(|run| FetchTopic {
+            topic_id: run[0].0.topic,
+            partitions: run.iter().map(partition).collect(),
+            ..FetchTopic::default()
+        });
         let is_wanted = |id: &PartitionId| wanted.binary_search_by_key(id, |(id, _)| *id).is_ok();
         let mut forgotten: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
         for id in self.told.keys().filter(|id| !is_wanted(id)) {
             forgotten.entry(id.topic).or_default().push(id.index);
         }
-        let topic = |(topic_id, partitions)| FetchTopic { topic_id, partitions, ..FetchTopic::default() };
         let forget =
             |(topic_id, partitions)| ForgottenTopic { topic_id, partitions, ..ForgottenTopic::default() };
         FetchRequest {
@@ -55,7 +65,7 @@ impl Session {
             max_bytes: rules.fetch_response_max_bytes,
             session_id: self.id,
             session_epoch: self.epoch,
-            topics: topics.into_iter().map(topic).collect(),
+            topics: topics.collect(),
             forgotten_topics_data: forgotten.into_iter().map(forget).collect(),
             ..FetchRequest::default()
         }
@@ -63,13 +73,28 @@ impl Session {
 
     /// The next request closes it and opens another, in which both sides say everything.
     pub(super) fn begin_anew(&mut self) {
-        *self = Self { id: self.id, ..Self::default() };
+        self.epoch = 0;
+        self.told.clear();
+    }
+
+    pub(super) fn is_incremental(&self) -> bool {
+        self.epoch != 0
+    }
+
+    /// The response had records of this partition.
+    pub(super) fn served(&mut self, id: PartitionId) {
+        self.turns += 1;
+        self.served_in.insert(id, self.turns);
     }
 
     /// The request was answered. `id`: 0 if the leader keeps no session.
     pub(super) fn heard(&mut self, id: i32, wanted: Vec<(PartitionId, Wanted)>) {
+        if !self.is_incremental() || self.served_in.len() > 2 * wanted.len() {
+            self.served_in.retain(|id, _| wanted.binary_search_by_key(id, |(id, _)| *id).is_ok());
+        }
         if id == 0 {
-            *self = Self::default();
+            self.id = 0;
+            self.begin_anew();
             return;
         }
         self.epoch = if id == self.id { self.epoch.checked_add(1).unwrap_or(1) } else { 1 };
@@ -98,10 +123,8 @@ mod tests {
         (request.session_epoch, asked.collect(), forgotten.collect())
     }
 
-    #[test]
-    fn only_what_is_new_is_said() {
-        let mut session = Session::default();
-        let rules = Replication {
+    fn rules() -> Replication {
+        Replication {
             fetch_backoff: Duration::ZERO,
             fetch_wait_max: Duration::from_millis(500),
             fetch_min_bytes: 1,
@@ -112,7 +135,26 @@ mod tests {
             serves_near: false,
             commit_timeout: Duration::from_secs(5),
             checkpoint_interval: Duration::from_secs(5),
+        }
+    }
+
+    #[test]
+    fn without_a_session_partitions_that_got_records_go_last() {
+        let mut session = Session::default();
+        let all = [(id(0), wanted(5)), (id(1), wanted(5)), (id(2), wanted(5))];
+        let mut order_after = |served: &[i32]| {
+            session.heard(0, all.to_vec());
+            served.iter().for_each(|index| session.served(id(*index)));
+            told(&session.request(&all, 2, 77, &rules())).1
         };
+        assert_eq!(order_after(&[]), [0, 1, 2]);
+        assert_eq!(order_after(&[0, 2]), [1, 0, 2]);
+        assert_eq!(order_after(&[1]), [0, 2, 1]);
+    }
+
+    #[test]
+    fn only_what_is_new_is_said() {
+        let (mut session, rules) = (Session::default(), rules());
         let mut request = |wanted: &[(PartitionId, Wanted)], answered| {
             let request = session.request(wanted, 2, 77, &rules);
             session.heard(answered, wanted.to_vec());

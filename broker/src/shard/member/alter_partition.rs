@@ -16,7 +16,9 @@ use storage::disk::{Class, LocalFuture};
 
 use super::{Member, PATIENCE, RETRY};
 use crate::controller::active::ControllerChannel;
+use crate::log_limit::{FailureStreak, LogLimit};
 use crate::partition::Partition;
+use crate::peer::PeerError;
 use crate::promise::{Promise, promise};
 use crate::shard::{PartitionId, Shard, here};
 
@@ -24,6 +26,49 @@ use crate::shard::{PartitionId, Shard, here};
 pub(super) struct Proposals {
     waiting: RefCell<BTreeMap<PartitionId, (Proposal, Promise<Verdict>)>>,
     is_asking: Cell<bool>,
+    /// Of requests as a whole.
+    failures: FailureStreak,
+    refusals: LogLimit,
+}
+
+impl Proposals {
+    /// Counts and logs what went wrong with a request for so many partitions.
+    fn report(&self, shard: &Shard, partitions: usize, answer: &Result<AlterPartitionResponse, PeerError>) {
+        let (now_ns, count) = (host().now_ns(), &shard.metrics.replication.isr_update_failures);
+        let error = match answer {
+            Ok(answer) if answer.error_code == 0 => {
+                if let Some(lasted) = self.failures.succeeded(now_ns) {
+                    tracing::info!(seconds = lasted.as_secs(), "the controller accepts ISR changes again");
+                }
+                return self.report_refusals(shard, answer);
+            }
+            Ok(answer) => ErrorCode(answer.error_code).name().to_owned(),
+            Err(error) => error.to_string(),
+        };
+        count.add(partitions as u64);
+        if let Some(lasted) = self.failures.failed(now_ns) {
+            tracing::warn!(
+                partitions,
+                error,
+                seconds = lasted.as_secs(),
+                "failed to send ISR changes to the controller; retrying"
+            );
+        }
+    }
+
+    fn report_refusals(&self, shard: &Shard, answer: &AlterPartitionResponse) {
+        for topic in &answer.topics {
+            for refused in topic.partitions.iter().filter(|it| it.error_code != 0) {
+                shard.metrics.replication.isr_update_failures.add(1);
+                let Some(suppressed) = self.refusals.admit(host().now_ns()) else { continue };
+                let image = shard.image.borrow();
+                let name = image.topics.by_id(topic.topic_id).map_or("(deleted)", |topic| &*topic.name);
+                let partition = format!("{name}-{}", refused.partition_index);
+                let error = ErrorCode(refused.error_code).name();
+                tracing::warn!(%partition, error, suppressed, "the controller refused an ISR change");
+            }
+        }
+    }
 }
 
 /// Has the controller asked, and tells the partition what came of it.
@@ -66,8 +111,7 @@ impl Member {
                 return;
             }
             let answer = channel.ask(&self.request(&asked), PATIENCE).await;
-            let answer =
-                answer.inspect_err(|error| tracing::debug!(%error, "replicas in sync cannot be changed yet"));
+            self.proposals.report(&here(), asked.len(), &answer);
             let mut verdicts = answer.map(verdicts).unwrap_or_default();
             let are_all = verdicts.len() == asked.len();
             for (id, (proposal, promise)) in asked {
@@ -131,5 +175,6 @@ impl Shard {
                 propose(partition, proposal);
             }
         }
+        self.watch_replicas();
     }
 }

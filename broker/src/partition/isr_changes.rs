@@ -1,0 +1,34 @@
+//! A log line and a count for each change of the ISR of a partition that is led here.
+
+use reactor::host;
+
+use super::Partition;
+
+impl Partition {
+    /// `proposed`: the ISR that this leader had asked the controller for, if any.
+    pub(super) fn report_isr_change(&self, before: &[i32], isr: &[i32], proposed: Option<&[i32]>) {
+        let (removed, added) = (difference(before, isr), difference(isr, before));
+        let (partition, metrics) = (&self.dir, self.home().metrics.clone());
+        let metrics = &metrics.replication;
+        if !added.is_empty() {
+            metrics.isr_expansions.add(1);
+            if let Some(suppressed) = metrics.isr_lines.admit(host().now_ns()) {
+                tracing::info!(%partition, ?added, ?isr, suppressed, "ISR expanded: the replica has caught up");
+            }
+        }
+        if removed.is_empty() {
+            return;
+        }
+        metrics.isr_shrinks.add(1);
+        let Some(suppressed) = metrics.isr_lines.admit(host().now_ns()) else { return };
+        if proposed.is_some_and(|proposed| removed.iter().all(|id| !proposed.contains(id))) {
+            tracing::warn!(%partition, ?removed, ?isr, suppressed, "ISR shrank: the replica has not caught up within replica.lag.time.max.ms; see the log of its broker");
+        } else {
+            tracing::info!(%partition, ?removed, ?isr, suppressed, "ISR shrank: the controller removed the replica, which is offline or was reassigned");
+        }
+    }
+}
+
+fn difference(these: &[i32], without: &[i32]) -> Vec<i32> {
+    these.iter().copied().filter(|id| !without.contains(id)).collect()
+}

@@ -1,0 +1,110 @@
+//! Truncating a follower's log, and everything outside the log that remembers its offsets.
+//!
+//! The log itself drops its producer snapshots, aborted transactions and leader epochs. The high watermark
+//! and the cleaner's checkpoint live in files of the data directory. They are lowered whenever they lie
+//! beyond the log's end, after a truncation and on opening, and the files are rewritten before the next
+//! fetch. So a crash in between finds the log as short as it was, and lowers them again.
+
+use std::io::ErrorKind;
+use std::rc::Rc;
+
+use storage::Error;
+use storage::log::Log;
+
+use super::Partition;
+
+/// What of a log goes that its leader does not have.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Cut {
+    /// All from this offset on.
+    To(i64),
+    /// Everything; it begins here.
+    AnewAt(i64),
+}
+
+impl Partition {
+    /// Nothing is appended meanwhile, even if this broker is to lead from now on.
+    pub(crate) async fn cut(self: &Rc<Self>, log: &Rc<Log>, cut: Cut) -> Result<(), Error> {
+        self.is_cut.set(true);
+        self.generation.set(self.generation.get() + 1);
+        let done = match cut {
+            Cut::To(offset) => log.truncate(offset).await,
+            Cut::AnewAt(offset) => log.restart_at(offset).await,
+        };
+        self.is_cut.set(false);
+        self.forget_offsets_from(log.end_offset());
+        // The catalogue and the log start offset checkpoint follow at once.
+        self.home().recovered.set(true);
+        if self.is_led.get() {
+            self.begin_to_lead(log);
+        }
+        done.inspect_err(|error| match error {
+            Error::Io { source, .. } if source.kind() == ErrorKind::NotFound => self.repair(),
+            error => self.repair_if_damaged(error),
+        })
+    }
+
+    /// Truncates records that the leader does not have.
+    ///
+    /// After an unclean election that can reach below the high watermark. Compaction may have removed older
+    /// values in favor of those records, so a compacted log is fetched again from its start.
+    pub(crate) async fn truncate_diverged(self: &Rc<Self>, log: &Rc<Log>, offset: i64) -> Result<(), Error> {
+        let (partition, end_offset) = (&self.dir, log.end_offset());
+        let high_watermark = self.high_watermark(log);
+        let may_be_compacted = offset < self.cleaner_checkpoint()
+            || (offset < high_watermark && self.settings.borrow().config.cleanup_compact);
+        if may_be_compacted && !self.follower.is_electable.get() {
+            tracing::warn!(%partition, offset, high_watermark, "the leader lacks committed records of a compacted log; fetching the whole log again");
+            return self.cut(log, Cut::AnewAt(0)).await;
+        }
+        if offset < high_watermark {
+            tracing::warn!(%partition, from = end_offset, to = offset, high_watermark, "truncating committed records that the leader lacks");
+        } else if offset < end_offset {
+            tracing::info!(%partition, from = end_offset, to = offset, "cut to what its leader has");
+        }
+        self.cut(log, Cut::To(offset)).await
+    }
+
+    /// The log now ends at this offset, and other records will follow it than did before.
+    pub(super) fn forget_offsets_from(&self, end_offset: i64) {
+        self.follower.truncated();
+        self.lower_high_watermark(end_offset);
+        self.lower_checkpoints(end_offset);
+    }
+
+    pub(super) fn lower_checkpoints(&self, end_offset: i64) {
+        let (home, folder) = (self.home(), self.dir.folder());
+        if self.cleaner_checkpoint() > end_offset {
+            home.cleaned.borrow_mut().remove(&folder);
+            self.has_stale_checkpoints.set(true);
+        }
+        if let Some(noted) = home.high_watermarks.borrow_mut().get_mut(&folder)
+            && *noted > end_offset
+        {
+            // No log has this high watermark, so the next collection sees a change and writes the file.
+            *noted = -1;
+            self.has_stale_checkpoints.set(true);
+        }
+    }
+
+    /// Where the compacted part of the log ends.
+    pub(crate) fn cleaner_checkpoint(&self) -> i64 {
+        self.home().cleaned.borrow().get(&self.dir.folder()).copied().unwrap_or(0)
+    }
+
+    /// Changes whenever records are taken from the log's end. `None` while that happens.
+    pub(crate) fn generation(&self) -> Option<u64> {
+        (!self.is_cut.get()).then(|| self.generation.get())
+    }
+
+    pub(crate) fn has_stale_checkpoints(&self) -> bool {
+        self.has_stale_checkpoints.get()
+    }
+
+    /// The checkpoint files were rewritten with what was known in this generation.
+    pub(crate) fn checkpoints_saved(&self, generation: Option<u64>) {
+        if generation.is_some() && generation == self.generation() {
+            self.has_stale_checkpoints.set(false);
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! `cleaner-offset-checkpoint`: where the compacted part of each log ends. Core 0 writes it for all cores.
+//!
+//! An offset that has risen is written within seconds; losing it costs a compaction. One that has fallen is
+//! written before the replica fetches again, or new records would count as compacted after a crash.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use protocol::ids::Uuid;
+use reactor::host;
+use storage::Error;
+use storage::checkpoint::{PartitionOffset, parse_offsets, print_offsets, read_whole, write_atomically};
+use storage::disk::{Class, LocalFuture};
+use storage::format::CLEANER_OFFSETS;
+use storage::log::LogDir;
+
+use crate::log_limit::LogLimit;
+use crate::partition::Partition;
+use crate::partition::home::Home;
+use crate::shard::Shard;
+
+/// How soon after a compaction the checkpoint files say so.
+const CHECKPOINT_EVERY: Duration = Duration::from_secs(5);
+/// A line a partition.
+const CHECKPOINT_BYTES_MAX: usize = 64 << 20;
+
+#[derive(Default)]
+pub(super) struct Checkpoints {
+    /// Core 0: some core has compacted something since the checkpoint files were written.
+    is_ahead: Cell<bool>,
+    /// This core is having stale checkpoints rewritten.
+    is_saving: Cell<bool>,
+    warnings: LogLimit,
+}
+
+/// Where the clean part ends now. Core 0 writes it down.
+pub(super) async fn note(shard: &Rc<Shard>, partition: &Partition, first_dirty: i64) {
+    partition.home().cleaned.borrow_mut().insert(partition.dir().folder(), first_dirty);
+    let is_ahead = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
+        shard.cleaning.checkpoints.is_ahead.set(true);
+        Box::pin(std::future::ready(()))
+    };
+    shard.on(0, is_ahead).await;
+}
+
+pub(super) async fn keep(shard: Rc<Shard>) {
+    while !shard.is_closing() {
+        host().sleep(CHECKPOINT_EVERY).await;
+        // A leader has no fetch that would see to it.
+        if shard.partitions.borrow().values().any(|partition| partition.has_stale_checkpoints()) {
+            shard.save_stale_checkpoints();
+        }
+        if shard.cleaning.checkpoints.is_ahead.replace(false) {
+            save_online(&shard).await;
+        }
+    }
+}
+
+/// Core 0: writes the file of each directory that is online. Says for each directory whether it did.
+async fn save_online(shard: &Rc<Shard>) -> Vec<bool> {
+    let mut saved = vec![false; shard.homes.len()];
+    let Some(_turn) = shard.turn_to_note().await else { return saved };
+    for (at, (home, bytes)) in shard.homes.iter().zip(shard.print_cleaner_offsets().await).enumerate() {
+        if home.is_offline.get() {
+            continue;
+        }
+        let written = write_atomically(&*home.disk, CLEANER_OFFSETS, bytes).await;
+        saved[at] = written.is_ok();
+        if let Err(error) = written
+            && let Some(suppressed) = shard.cleaning.checkpoints.warnings.admit(host().now_ns())
+        {
+            tracing::warn!(%error, suppressed, "cleaner-offset-checkpoint cannot be written");
+        }
+    }
+    saved
+}
+
+async fn save_stale(shard: Rc<Shard>) {
+    let stale = |it: &Rc<Partition>| it.has_stale_checkpoints().then(|| (it.clone(), it.generation()));
+    let stale: Vec<_> = shard.partitions.borrow().values().filter_map(stale).collect();
+    let saving = shard.on(0, |shard| {
+        let shard = shard.clone();
+        Box::pin(async move {
+            shard.save_high_watermarks().await;
+            save_online(&shard).await
+        })
+    });
+    for (home, _) in shard.homes.iter().zip(saving.await).filter(|(_, is_saved)| *is_saved) {
+        for (partition, generation) in stale.iter().filter(|(partition, _)| partition.is_at(home)) {
+            partition.checkpoints_saved(*generation);
+        }
+    }
+    shard.cleaning.checkpoints.is_saving.set(false);
+}
+
+impl Shard {
+    /// Has the cleaner and high watermark checkpoints rewritten in the background, for all partitions of this
+    /// core that need it.
+    pub(in crate::shard) fn save_stale_checkpoints(self: &Rc<Self>) {
+        if !self.cleaning.checkpoints.is_saving.replace(true) {
+            host().spawn(Class::Append, Box::pin(save_stale(self.clone())));
+        }
+    }
+
+    /// Where clean parts end, as the last run wrote it down. What cannot be read costs another compaction.
+    pub(in crate::shard) async fn load_cleaner_offsets(&self, home: &Home) -> Result<(), Error> {
+        let Some(bytes) = read_whole(&*home.disk, CLEANER_OFFSETS, CHECKPOINT_BYTES_MAX).await? else {
+            return Ok(());
+        };
+        let lines = parse_offsets(&bytes).unwrap_or_else(|damage| {
+            tracing::warn!(%damage, "cleaner-offset-checkpoint cannot be read");
+            Vec::new()
+        });
+        let folder = |line: &PartitionOffset| {
+            LogDir { topic: line.topic.clone(), partition: line.partition, topic_id: Uuid::ZERO }.folder()
+        };
+        home.cleaned.borrow_mut().extend(lines.into_iter().map(|line| (folder(&line), line.offset)));
+        Ok(())
+    }
+
+    /// Core 0: Kafka's checkpoint files, one a directory, from what all cores know.
+    pub(in crate::shard) async fn save_cleaner_offsets(self: &Rc<Self>) -> Result<(), Error> {
+        for (home, bytes) in self.homes.iter().zip(self.print_cleaner_offsets().await) {
+            write_atomically(&*home.disk, CLEANER_OFFSETS, bytes).await?;
+        }
+        Ok(())
+    }
+
+    /// The content of each directory's file.
+    async fn print_cleaner_offsets(self: &Rc<Self>) -> Vec<Vec<u8>> {
+        let told = self
+            .on_every_core(|shard| {
+                let lines: Vec<_> = shard.homes.iter().map(|home| shard.cleaned_in(home)).collect();
+                Box::pin(std::future::ready(lines))
+            })
+            .await;
+        let print = |at: usize| {
+            let lines: Vec<PartitionOffset> = told.iter().flat_map(|core| core[at].clone()).collect();
+            print_offsets(&lines)
+        };
+        (0..self.homes.len()).map(print).collect()
+    }
+
+    /// Of the partitions that are this core's.
+    fn cleaned_in(&self, home: &Home) -> Vec<PartitionOffset> {
+        let (known, cleaned) = (home.known.borrow(), home.cleaned.borrow());
+        let line = |(folder, offset): (&String, &i64)| {
+            let entry = known.get(folder)?;
+            Some(PartitionOffset { topic: entry.topic.clone(), partition: entry.partition, offset: *offset })
+        };
+        cleaned.iter().filter_map(line).collect()
+    }
+}

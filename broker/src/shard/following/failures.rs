@@ -1,0 +1,147 @@
+//! Why a replica fetch fails, and the log lines about failures that last.
+
+use std::cell::Cell;
+
+use protocol::error_code::ErrorCode;
+use reactor::host;
+
+use crate::log_limit::{FailureStreak, LogBudget};
+use crate::partition::Partition;
+use crate::partition::follow::{TakeError, Wanted};
+use crate::peer::PeerError;
+
+/// Of a whole fetch, or of one partition in it.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FetchError {
+    #[error("the leader has registered no endpoint for this broker's inter.broker.listener.name")]
+    NoEndpoint,
+    #[error(transparent)]
+    Peer(#[from] PeerError),
+    #[error("malformed response: {0}")]
+    Malformed(String),
+    #[error("the leader responded with {}", .0.name())]
+    Refused(ErrorCode),
+    #[error(
+        "the leader responded with {}; this broker's principal needs CLUSTER_ACTION, and DESCRIBE on the topic",
+        .0.name()
+    )]
+    Unauthorized(ErrorCode),
+    #[error(
+        "the leader responded with OFFSET_MOVED_TO_TIERED_STORAGE, and Millstream cannot read tiered storage; \
+         move this replica to an Apache Kafka broker"
+    )]
+    Tiered,
+    #[error("the leader responded with OFFSET_OUT_OF_RANGE although its log spans {start} to {end}")]
+    OutOfRange { start: i64, end: i64 },
+    #[error(transparent)]
+    Take(#[from] TakeError),
+    #[error("the local log failed: {0}")]
+    Storage(#[from] storage::Error),
+    #[error("the local log is damaged, and is replaced once the controller has taken it offline")]
+    Damaged,
+    #[error("the local log is still being opened or flushed")]
+    SlowDisk,
+    #[error("the checkpoint files have not been rewritten since the log was truncated")]
+    StaleCheckpoints,
+}
+
+impl FetchError {
+    pub(super) fn of_partition(error: ErrorCode) -> Self {
+        match error {
+            // Following from the leader's local start is not safe: elected, this replica would announce that
+            // offset as the log start, and the other replicas would delete everything below it.
+            ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => Self::Tiered,
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
+                Self::Unauthorized(error)
+            }
+            _ => Self::Refused(error),
+        }
+    }
+
+    /// The leader has evicted the fetch session, or has lost its place in it. A full fetch cures that.
+    pub(super) fn is_lost_session(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused(
+                ErrorCode::FETCH_SESSION_ID_NOT_FOUND
+                    | ErrorCode::INVALID_FETCH_SESSION_EPOCH
+                    | ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR
+            )
+        )
+    }
+}
+
+/// A whole fetch that began at `began_ns` has failed.
+pub(super) fn fetch_failed(failures: &FailureStreak, leader: i32, began_ns: u64, error: &FetchError) {
+    // A fetch that timed out has been failing since it began.
+    let at_start = failures.failed(began_ns);
+    match failures.failed(host().now_ns()).or(at_start) {
+        Some(lasted) => {
+            tracing::warn!(leader, %error, seconds = lasted.as_secs(), "failed to fetch from the leader; retrying");
+        }
+        None => tracing::debug!(leader, %error, "failed to fetch from the leader"),
+    }
+}
+
+pub(super) fn fetch_succeeded(failures: &FailureStreak, leader: i32) {
+    if let Some(lasted) = failures.succeeded(host().now_ns()) {
+        tracing::info!(leader, seconds = lasted.as_secs(), "fetching from the leader works again");
+    }
+}
+
+/// The failures of one followed partition.
+#[derive(Default)]
+pub(super) struct Health {
+    failures: FailureStreak,
+    /// Where the log ended at the last failure of the current streak; -1 if it was not open.
+    failed_at: Cell<Option<i64>>,
+}
+
+impl Health {
+    pub(super) fn is_failing(&self) -> bool {
+        self.failed_at.get().is_some()
+    }
+
+    pub(super) fn is_stuck(&self) -> bool {
+        self.failures.is_lasting()
+    }
+}
+
+/// Logs the failures of one core's partitions. Thousands may fail for one cause.
+#[derive(Default)]
+pub(super) struct Reporter {
+    warnings: LogBudget,
+    recoveries: LogBudget,
+}
+
+impl Reporter {
+    pub(super) fn failed(&self, health: &Health, partition: &Partition, leader: i32, error: &FetchError) {
+        let (now_ns, offset) = (host().now_ns(), partition.log().map(|log| log.end_offset()));
+        let partition = partition.dir();
+        health.failed_at.set(Some(offset.unwrap_or(-1)));
+        if let Some(lasted) = health.failures.failed(now_ns)
+            && let Some(suppressed) = self.warnings.admit(now_ns)
+        {
+            let seconds = lasted.as_secs();
+            tracing::warn!(%partition, leader, offset, %error, seconds, suppressed, "failed to replicate the partition; retrying");
+        } else {
+            tracing::debug!(%partition, leader, offset, %error, "failed to replicate the partition");
+        }
+    }
+
+    /// A fetch of the partition has completed without an error.
+    pub(super) fn fetched(&self, health: &Health, partition: &Partition, leader: i32, asked: Wanted) {
+        // Records that are still being written may fail as the last ones did.
+        if partition.position().is_none() && health.failed_at.get() == Some(asked.offset) {
+            return;
+        }
+        let now_ns = host().now_ns();
+        health.failed_at.set(None);
+        if let Some(lasted) = health.failures.succeeded(now_ns)
+            && let Some(suppressed) = self.recoveries.admit(now_ns)
+        {
+            let (partition, seconds) = (partition.dir(), lasted.as_secs());
+            tracing::info!(%partition, leader, seconds, suppressed, "replicating the partition works again");
+        }
+    }
+}

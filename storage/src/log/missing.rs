@@ -1,0 +1,73 @@
+//! Detects segment files that were removed or shortened from outside. A clean catalogue entry is trusted
+//! without disk access, and an open file outlives its name, so nothing else notices before a read fails.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use super::Log;
+use crate::Error;
+use crate::format::{Damage, Fate, SegmentFile, parse_segment_file_name};
+use crate::segment::{OnDisk, Segment};
+
+impl Log {
+    /// Lists the log's directory, and fails with [`Error::Corrupt`] if a segment's file is missing or too
+    /// short. May run at any time; it finds nothing while compaction or truncation replaces files.
+    pub async fn check_files(&self) -> Result<(), Error> {
+        let (expected, swaps): (Vec<_>, _) = {
+            let state = self.state.borrow();
+            (state.segments.iter().filter_map(least_file_bytes).collect(), state.swaps)
+        };
+        if expected.is_empty() {
+            return Ok(());
+        }
+        let found = self.segment_file_lengths().await?;
+        let state = self.state.borrow();
+        if state.swaps != swaps || state.is_swapping || state.is_ending {
+            return Ok(());
+        }
+        for (base_offset, bytes) in expected.into_iter().filter(|(base, _)| state.segment(*base).is_some()) {
+            let damage = match found.get(&base_offset) {
+                Some(len) if *len >= u64::from(bytes) => continue,
+                Some(len) => format!("the file has {len} bytes, but {bytes} were written"),
+                None => "the file is missing".to_owned(),
+            };
+            return Err(Damage::new(0, damage).at(&self.path(base_offset, SegmentFile::Log)));
+        }
+        Ok(())
+    }
+
+    /// Whether the error says that the file of a current segment does not exist. A read that races with
+    /// retention or compaction also misses a file, but of a segment that has left the log.
+    pub fn has_lost_file(&self, error: &Error) -> bool {
+        let Error::Io { path, source } = error else { return false };
+        let state = self.state.borrow();
+        let is_named = |segment: &Segment| *path == self.path(segment.base_offset, SegmentFile::Log);
+        source.kind() == io::ErrorKind::NotFound
+            && !state.is_swapping
+            && !state.is_ending
+            && state.segments.iter().any(is_named)
+    }
+
+    async fn segment_file_lengths(&self) -> Result<BTreeMap<i64, u64>, Error> {
+        let folder = self.dir.folder();
+        let entries = match self.disk.list(&folder).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            listed => listed.map_err(|error| Error::opening(&folder, error))?,
+        };
+        let length = |entry: crate::disk::Entry| match parse_segment_file_name(&entry.name)? {
+            (base_offset, SegmentFile::Log, Fate::InUse) => Some((base_offset, entry.bytes)),
+            _ => None,
+        };
+        Ok(entries.into_iter().filter_map(length).collect())
+    }
+}
+
+/// A segment's base offset and the least length of its file; `None` if it has no file yet.
+fn least_file_bytes(segment: &Segment) -> Option<(i64, u32)> {
+    let bytes = match &segment.open {
+        None => segment.bytes,
+        Some(open) if matches!(open.on_disk, OnDisk::Nothing) => return None,
+        Some(open) => open.synced.end.position,
+    };
+    Some((segment.base_offset, bytes))
+}
