@@ -129,21 +129,29 @@ impl Client {
         &mut self,
         topics: impl Iterator<Item = String>,
     ) -> Result<BTreeMap<String, usize>, ClientError> {
-        const SETTING: &str = "min.insync.replicas";
+        let values = self.topic_setting("min.insync.replicas", topics)?;
+        Ok(values.into_iter().filter_map(|(topic, value)| Some((topic, value.parse().ok()?))).collect())
+    }
+
+    /// The value of one setting, by topic.
+    pub(crate) fn topic_setting(
+        &mut self,
+        setting: &str,
+        topics: impl Iterator<Item = String>,
+    ) -> Result<BTreeMap<String, String>, ClientError> {
         let asked = topics.map(|resource_name| DescribeConfigsResource {
             resource_type: ResourceKind::Topic.code(),
             resource_name,
-            configuration_keys: Some(vec![SETTING.to_owned()]),
+            configuration_keys: Some(vec![setting.to_owned()]),
         });
         let request = DescribeConfigsRequest { resources: asked.collect(), ..Default::default() };
         let answer: DescribeConfigsResponse = self.ask(To::Any, &request, i16::MAX)?;
-        let mut least = BTreeMap::new();
+        let mut values = BTreeMap::new();
         for topic in answer.results {
-            let value = topic.configs.iter().find(|config| config.name == SETTING);
-            let value = value.and_then(|config| config.value.as_ref()?.parse().ok());
-            least.extend(value.map(|value| (topic.resource_name, value)));
+            let value = topic.configs.into_iter().find(|config| config.name == setting);
+            values.extend(value.and_then(|config| config.value).map(|value| (topic.resource_name, value)));
         }
-        Ok(least)
+        Ok(values)
     }
 }
 

@@ -1,5 +1,7 @@
 //! `millstream cluster move`: has other brokers keep partitions, while they are used.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::moves::{Consent, Move};
 use super::survey::Survey;
 use super::throttle::Throttle;
@@ -70,6 +72,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return Err(Failure::failed(format!("{} is on its way already", told(place))).next(next));
     }
     let planned = moves::spread(&survey, &places, &arguments.to, arguments.replicas.map(usize::from))?;
+    warn_of_eligible_leaders(&mut client, &planned);
     let mut output = Output::stdout();
     if arguments.json {
         return moves::json(&mut output, &planned);
@@ -87,6 +90,41 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return steps::begin(&mut client, &planned);
     }
     steps::carry_out(&mut client, &survey, &planned, arguments.throttle)
+}
+
+/// Kafka: replicas that leave an ISR smaller than min.insync.replicas stay eligible leaders, even if they were
+/// reassigned away. After an unclean stop of the remaining ones the controller waits for them for ever.
+fn warn_of_eligible_leaders(client: &mut Client, planned: &[Move]) {
+    let lowered = planned.iter().filter(|it| it.after.len() < it.before.len());
+    let topics: BTreeSet<String> = lowered.map(|it| it.topic.clone()).collect();
+    if topics.is_empty() {
+        return;
+    }
+    match client.min_insync_replicas(topics.into_iter()) {
+        Ok(least) => {
+            for (topic, (replicas, least)) in below_min_isr(planned, &least) {
+                eprintln!(
+                    "millstream: warning: {topic} would have fewer replicas ({replicas}) than its min.insync.replicas \
+                     ({least}). The controller then keeps the removed replicas as eligible leaders, and after a \
+                     crash the partition has no leader until an unclean election. Set the topic's \
+                     min.insync.replicas to {replicas} first."
+                );
+            }
+        }
+        Err(error) => eprintln!("millstream: warning: failed to compare with min.insync.replicas: {error}"),
+    }
+}
+
+/// Topics that lose replicas and fall below their min.insync.replicas, with both numbers.
+fn below_min_isr<'a>(
+    planned: &'a [Move],
+    least: &BTreeMap<String, usize>,
+) -> BTreeMap<&'a str, (usize, usize)> {
+    let below = |it: &'a Move| {
+        let (replicas, least) = (it.after.len(), *least.get(&it.topic)?);
+        (replicas < it.before.len().min(least)).then_some((it.topic.as_str(), (replicas, least)))
+    };
+    planned.iter().filter_map(below).collect()
 }
 
 /// Also takes away the limits that a command which did not live to its end may have left.
@@ -151,6 +189,18 @@ fn selection(text: &str) -> Result<Selection, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_lowering_replicas_below_min_isr_is_warned_of() {
+        let least = BTreeMap::from([("orders".to_owned(), 2)]);
+        let is_warned = |before: &[i32], after: &[i32]| {
+            let (topic, before, after) = ("orders".to_owned(), before.to_vec(), after.to_vec());
+            !below_min_isr(&[Move { topic, partition: 0, before, after, bytes: 0 }], &least).is_empty()
+        };
+        assert!(is_warned(&[1, 2, 3], &[1]));
+        assert!(!is_warned(&[1, 2, 3], &[1, 2]));
+        assert!(!is_warned(&[1], &[2]));
+    }
 
     #[test]
     fn topics_are_named_whole_or_by_partitions() {

@@ -11,13 +11,16 @@ use crate::cli::client::{Brokers, Client};
 use crate::cli::failure::Failure;
 use crate::cli::output::{JSON_VERSION, Output, Table};
 use findings::{Finding, Moving};
+use progress::Progress;
 
 mod findings;
+mod progress;
 
 #[derive(clap::Args)]
 #[command(
     after_help = "Ends with 1 if something is wrong: a partition without leader, with too few replicas in sync or under its \
-min.insync.replicas, a broker or controller that is not heard. Partitions that move are no fault.
+min.insync.replicas, an offline replica, a broker or controller that is not heard, a move that is stalled. Moves are watched for \
+up to six seconds; one that makes progress, or waits for a throttle or for other moves, is no fault.
 
 Examples:
   millstream cluster status
@@ -89,13 +92,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     let survey = Survey::take(&mut client, reassignments)?;
     let partitions = findings::find(&mut client, &survey)?;
+    let progress = progress::watch(&mut client, &survey)?;
     let mut listing = Listing {
         version: JSON_VERSION,
         wrong: Vec::new(),
         brokers: survey.brokers.iter().map(|broker| row(&survey, broker)).collect(),
         controllers: quorum.as_ref().ok().map(controllers),
         partitions,
-        moving: findings::moving(&survey),
+        moving: findings::moving(&survey, &progress),
         cluster_id: survey.cluster_id,
     };
     listing.wrong.extend(quorum.err().map(|error| format!("no word of the controllers: {error}")));
@@ -159,6 +163,14 @@ fn wrong(listing: &Listing) -> Vec<String> {
     count(|partition| partition.is_without_leader, "without leader");
     count(|partition| partition.is_under_replicated, "under-replicated");
     count(|partition| partition.is_under_min_isr, "under min.insync.replicas");
+    count(|partition| !partition.offline.is_empty(), "with an offline replica");
+    match listing.moving.iter().filter(|it| it.progress == Progress::Stalled).count() {
+        0 => {}
+        1 => wrong.push("1 move is stalled; see the log of the broker that it goes to".to_owned()),
+        count => {
+            wrong.push(format!("{count} moves are stalled; see the logs of the brokers that they go to"))
+        }
+    }
     wrong
 }
 
@@ -197,7 +209,11 @@ fn print(output: &mut Output<'_>, listing: &Listing) -> Result<(), Failure> {
     }
     if listing.wrong.is_empty() {
         output.line("")?;
-        output.line("Nothing is wrong.")?;
+        output.line(if listing.moving.iter().any(|it| it.progress == Progress::Waiting) {
+            "Some moves made no progress while they were watched. A throttle or other moves may explain that; look again."
+        } else {
+            "Nothing is wrong."
+        })?;
     }
     Ok(())
 }
@@ -224,6 +240,7 @@ fn print_partitions(output: &mut Output<'_>, partitions: &[Finding]) -> Result<(
             (it.is_without_leader, "no leader"),
             (it.is_under_replicated, "under-replicated"),
             (it.is_under_min_isr, "under min.insync.replicas"),
+            (!it.offline.is_empty(), "offline replica"),
         ];
         let wrong = wrong.into_iter().filter(|(is_so, _)| *is_so).map(|(_, what)| what);
         let behind = it.behind.iter().map(|behind| match behind.offsets {
@@ -243,7 +260,7 @@ fn print_partitions(output: &mut Output<'_>, partitions: &[Finding]) -> Result<(
 }
 
 fn print_moving(output: &mut Output<'_>, moving: &[Moving]) -> Result<(), Failure> {
-    let mut table = Table::new(&["MOVING", "TO", "FROM", "COPIED", "OF"]);
+    let mut table = Table::new(&["MOVING", "TO", "FROM", "COPIED", "OF", "PROGRESS"]);
     for it in moving {
         table.row(vec![
             super::told(&(it.topic.clone(), it.partition)),
@@ -251,6 +268,12 @@ fn print_moving(output: &mut Output<'_>, moving: &[Moving]) -> Result<(), Failur
             ids(&it.removing),
             size(it.bytes_copied),
             size(it.bytes),
+            match it.progress {
+                Progress::Copying => "copying",
+                Progress::Waiting => "waiting",
+                Progress::Stalled => "stalled",
+            }
+            .to_owned(),
         ]);
     }
     output.table(&table)

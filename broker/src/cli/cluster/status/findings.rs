@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use super::progress::Progress;
 use crate::cli::client::cluster::Place;
 use crate::cli::client::{Client, ClientError, Partition};
 use crate::cli::cluster::survey::Survey;
@@ -20,6 +21,8 @@ pub(super) struct Finding {
     pub(super) is_without_leader: bool,
     pub(super) is_under_replicated: bool,
     pub(super) is_under_min_isr: bool,
+    /// Replicas that are damaged or in a failed directory, on brokers that are up.
+    pub(super) offline: Vec<i32>,
     pub(super) behind: Vec<Behind>,
 }
 
@@ -40,6 +43,7 @@ pub(super) struct Moving {
     pub(super) removing: Vec<i32>,
     pub(super) bytes: u64,
     pub(super) bytes_copied: u64,
+    pub(super) progress: Progress,
 }
 
 pub(super) fn find(client: &mut Client, survey: &Survey) -> Result<Vec<Finding>, ClientError> {
@@ -50,8 +54,10 @@ pub(super) fn find(client: &mut Client, survey: &Survey) -> Result<Vec<Finding>,
         told => told?,
     };
     let found = survey.partitions.iter().filter_map(|(place, partition)| {
-        let adding = survey.reassignments.get(place).map_or(0, |it| it.adding.len());
-        judge(place, partition, adding, least.get(&place.0).copied())
+        let adding = survey.reassignments.get(place).map_or(&[][..], |it| &it.adding);
+        let is_up = |id: &i32| survey.broker(*id).is_some_and(|broker| !broker.node.is_fenced);
+        let offline = partition.offline.iter().copied().filter(is_up).collect();
+        judge(place, Partition { offline, ..partition.clone() }, adding, least.get(&place.0).copied())
     });
     let mut found: Vec<Finding> = found.collect();
     measure(client, survey, &mut found);
@@ -59,16 +65,16 @@ pub(super) fn find(client: &mut Client, survey: &Survey) -> Result<Vec<Finding>,
 }
 
 /// A replica that is on its way to a new broker is not missed yet.
-fn judge(place: &Place, partition: &Partition, adding: usize, least: Option<usize>) -> Option<Finding> {
-    let Partition { index, leader, replicas, isr, .. } = partition.clone();
+fn judge(place: &Place, partition: Partition, adding: &[i32], least: Option<usize>) -> Option<Finding> {
+    let Partition { index, leader, replicas, isr, offline, .. } = partition;
     let is_without_leader = leader.is_none();
-    let expected = replicas.len().saturating_sub(adding);
-    let is_under_replicated = isr.len() < expected;
+    let expected = replicas.len().saturating_sub(adding.len());
+    let is_under_replicated = replicas.iter().any(|id| !isr.contains(id) && !adding.contains(id));
     // Kafka: producers of a topic with fewer replicas than that are answered when it has them all.
     let is_under_min_isr = least.is_some_and(|least| isr.len() < least.min(expected));
     let behind = replicas.iter().filter(|id| !isr.contains(id));
     let behind = behind.map(|id| Behind { broker: *id, offsets: None }).collect();
-    (is_without_leader || is_under_replicated || is_under_min_isr).then(|| Finding {
+    (is_without_leader || is_under_replicated || is_under_min_isr || !offline.is_empty()).then(|| Finding {
         topic: place.0.clone(),
         partition: index,
         leader,
@@ -78,6 +84,7 @@ fn judge(place: &Place, partition: &Partition, adding: usize, least: Option<usiz
         is_without_leader,
         is_under_replicated,
         is_under_min_isr,
+        offline,
         behind,
     })
 }
@@ -107,7 +114,7 @@ fn measure(client: &mut Client, survey: &Survey, found: &mut [Finding]) {
     }
 }
 
-pub(super) fn moving(survey: &Survey) -> Vec<Moving> {
+pub(super) fn moving(survey: &Survey, progress: &BTreeMap<Place, Progress>) -> Vec<Moving> {
     let moving = survey.reassignments.iter().map(|(place, it)| {
         let bytes = survey.bytes(place);
         let held = |id: &i32| survey.broker(*id)?.held.get(place).copied();
@@ -119,6 +126,7 @@ pub(super) fn moving(survey: &Survey) -> Vec<Moving> {
             removing: it.removing.clone(),
             bytes: bytes * it.adding.len() as u64,
             bytes_copied: copied,
+            progress: progress.get(place).copied().unwrap_or(Progress::Copying),
         }
     });
     moving.collect()
@@ -130,20 +138,29 @@ mod tests {
 
     #[test]
     fn partitions_are_judged_by_what_they_lack() {
-        let judged = |leader, replicas: &[i32], isr: &[i32], adding, least| {
+        let judged = |leader, replicas: &[i32], isr: &[i32], adding: &[i32], least| {
             let (replicas, isr) = (replicas.to_vec(), isr.to_vec());
             let partition =
                 Partition { index: 0, leader, leader_epoch: 0, replicas, isr, offline: Vec::new() };
-            let found = judge(&("orders".to_owned(), 0), &partition, adding, Some(least))?;
+            let found = judge(&("orders".to_owned(), 0), partition, adding, Some(least))?;
             Some((found.is_without_leader, found.is_under_replicated, found.is_under_min_isr))
         };
-        assert_eq!(judged(Some(1), &[1, 2, 3], &[1, 2, 3], 0, 2), None);
-        assert_eq!(judged(Some(1), &[1, 2, 3], &[1, 2], 0, 2), Some((false, true, false)));
-        assert_eq!(judged(Some(1), &[1, 2, 3], &[1], 0, 2), Some((false, true, true)));
-        assert_eq!(judged(None, &[1], &[1], 0, 1), Some((true, false, false)));
-        assert_eq!(judged(Some(1), &[1], &[1], 0, 2), None);
+        assert_eq!(judged(Some(1), &[1, 2, 3], &[1, 2, 3], &[], 2), None);
+        assert_eq!(judged(Some(1), &[1, 2, 3], &[1, 2], &[], 2), Some((false, true, false)));
+        assert_eq!(judged(Some(1), &[1, 2, 3], &[1], &[], 2), Some((false, true, true)));
+        assert_eq!(judged(None, &[1], &[1], &[], 1), Some((true, false, false)));
+        assert_eq!(judged(Some(1), &[1], &[1], &[], 2), None);
         // Broker 3 gets it in the place of broker 1.
-        assert_eq!(judged(Some(1), &[3, 2, 1], &[1, 2], 1, 2), None);
-        assert_eq!(judged(Some(1), &[3, 2, 1], &[1], 1, 1), Some((false, true, false)));
+        assert_eq!(judged(Some(1), &[3, 2, 1], &[1, 2], &[3], 2), None);
+        assert_eq!(judged(Some(1), &[3, 2, 1], &[1], &[3], 1), Some((false, true, false)));
+        // A new replica in the ISR does not make up for an old one that has left it.
+        assert_eq!(judged(Some(1), &[3, 4, 1, 2], &[1, 3], &[3, 4], 1), Some((false, true, false)));
+    }
+
+    #[test]
+    fn offline_replica_is_a_finding_even_while_it_is_being_added() {
+        let (replicas, isr, offline) = (vec![1, 2], vec![1], vec![2]);
+        let partition = Partition { index: 0, leader: Some(1), leader_epoch: 0, replicas, isr, offline };
+        assert_eq!(judge(&("orders".to_owned(), 0), partition, &[2], Some(1)).unwrap().offline, [2]);
     }
 }
