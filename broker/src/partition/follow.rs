@@ -150,7 +150,7 @@ impl Partition {
             return Ok(());
         }
         let records = found.records.unwrap_or_default();
-        let mut appended = append_fetched(&log, records, asked.leader_epoch);
+        let mut appended = append_fetched(&log, records, asked.leader_epoch, host().wall_ms());
         if let Err(TakeError::Append(AppendError::NotNext { base_offset, end_offset })) = appended {
             if log.start_offset() < end_offset {
                 // The logs differ although their epochs do not show it.
@@ -161,7 +161,7 @@ impl Partition {
             if self.log_as_asked(Wanted { offset: base_offset, ..asked }).is_none() {
                 return Ok(());
             }
-            appended = append_fetched(&log, records, asked.leader_epoch);
+            appended = append_fetched(&log, records, asked.leader_epoch, host().wall_ms());
         }
         if log.needs_flush() {
             self.flush(&log);
@@ -198,7 +198,7 @@ impl Partition {
     }
 }
 
-fn append_fetched(log: &Rc<Log>, records: &[u8], leader_epoch: i32) -> Result<(), TakeError> {
+fn append_fetched(log: &Rc<Log>, records: &[u8], leader_epoch: i32, now_ms: i64) -> Result<(), TakeError> {
     for entry in entries(records) {
         let entry = entry?;
         let batch = entry.batch();
@@ -209,7 +209,7 @@ fn append_fetched(log: &Rc<Log>, records: &[u8], leader_epoch: i32) -> Result<()
             return Err(TakeError::LaterEpoch(batch.leader_epoch()));
         }
         let stamp = Stamp { leader_epoch: -1, log_append_time: None, offsets: Offsets::Keep };
-        match log.append(entry.stored(), stamp, host().wall_ms()) {
+        match log.append(entry.stored(), stamp, now_ms) {
             Ok(_) => {}
             // The response may begin with a batch that is here.
             Err(AppendError::NotNext { .. }) if batch.last_offset() < log.end_offset() => {}
@@ -228,4 +228,49 @@ fn common_end(log: &Log, leader: EpochEndOffset) -> i64 {
         Some((_, end_offset)) => end_offset,
     };
     common.min(log.end_offset())
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::ids::Uuid;
+    use protocol::records::batch::{BatchHeader, stamp};
+    use protocol::records::builder::BatchBuilder;
+    use storage::cache::TailCache;
+    use storage::disk::memory::{Executor, MemoryDisk};
+    use storage::log::{LogConfig, LogDir};
+
+    use super::*;
+
+    fn empty_log() -> Rc<Log> {
+        let dir = LogDir { topic: "t".to_owned(), partition: 0, topic_id: Uuid([7; 16]) };
+        let (disk, cache) = (Rc::new(MemoryDisk::new(1)), Rc::new(TailCache::new(1 << 20)));
+        Executor::new(1).block_on(Log::open(disk, dir, LogConfig::default(), None, cache, 0)).unwrap()
+    }
+
+    fn batch(offset: i64, leader_epoch: i32) -> Vec<u8> {
+        let mut batch = BatchBuilder::new(BatchHeader::default());
+        batch.append(0, None, Some(b"x"), &[]).unwrap();
+        let mut batch = batch.build().unwrap();
+        stamp(&mut batch, offset, leader_epoch, None);
+        batch
+    }
+
+    #[test]
+    fn batches_of_a_later_leader_epoch_than_the_fetch_are_left_out() {
+        let log = empty_log();
+        let records = [batch(0, 3), batch(1, 4), batch(2, 6), batch(3, 6)].concat();
+        assert!(matches!(append_fetched(&log, &records, 4, 0), Err(TakeError::LaterEpoch(6))));
+        assert_eq!((log.end_offset(), log.latest_epoch()), (2, Some(4)));
+    }
+
+    #[test]
+    fn messages_of_the_old_formats_are_replicated() {
+        // Magic 0: no attributes, no key, the value "x".
+        let message = [0, 0, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 1, b'x'];
+        let old = [&0_i64.to_be_bytes()[..], &15_i32.to_be_bytes(), &0x35b4_92f2_u32.to_be_bytes(), &message]
+            .concat();
+        let log = empty_log();
+        append_fetched(&log, &[old, batch(1, 4)].concat(), 4, 0).unwrap();
+        assert_eq!(log.end_offset(), 2);
+    }
 }

@@ -57,7 +57,7 @@ struct Followed {
     rests_until_ns: Cell<u64>,
     /// Opening or flushing its log takes long: the other partitions no longer wait for it.
     is_slow: Cell<bool>,
-    health: Health,
+    health: RefCell<Health>,
 }
 
 /// The partitions of one fetch.
@@ -72,9 +72,11 @@ impl Shard {
         leader: Option<i32>,
     ) {
         let mut leaders = self.following.leaders.borrow_mut();
-        for (other, from) in leaders.iter() {
-            if Some(*other) != leader {
-                from.partitions.borrow_mut().remove(&id);
+        let mut health = Health::default();
+        for from in leaders.values().filter(|from| Some(from.id) != leader) {
+            if let Some(followed) = from.partitions.borrow_mut().remove(&id) {
+                // A failure is over when a fetch succeeds, from whichever leader.
+                health = followed.health.take();
             }
         }
         let Some(leader) = leader else { return };
@@ -90,7 +92,7 @@ impl Shard {
                 partition,
                 rests_until_ns: Cell::new(0),
                 is_slow: Cell::new(false),
-                health: Health::default(),
+                health: RefCell::new(health),
             })
         });
         if is_new {
@@ -124,6 +126,12 @@ impl Shard {
             let is_unknown = matches!(error, FetchError::NoEndpoint);
             host().sleep(if is_unknown { LOOK_EVERY } else { self.config.replication.fetch_backoff }).await;
         }
+        if from.failures.is_lasting() && !self.is_closing() {
+            tracing::info!(
+                leader = from.id,
+                "no longer fetching from the failing leader: it leads nothing that is replicated here"
+            );
+        }
         // Order: nobody can have been added since the last look, or there would be one to follow.
         self.following.leaders.borrow_mut().remove(&from.id);
     }
@@ -147,7 +155,8 @@ impl Shard {
         let mut stuck = self.partitions.borrow().values().filter(|it| it.is_given_up.get()).count();
         for from in self.following.leaders.borrow().values() {
             let is_stuck = |it: &&Rc<Followed>| {
-                (from.failures.is_lasting() || it.health.is_stuck()) && !it.partition.is_given_up.get()
+                (from.failures.is_lasting() || it.health.borrow().is_stuck())
+                    && !it.partition.is_given_up.get()
             };
             stuck += from.partitions.borrow().values().filter(is_stuck).count();
         }
@@ -200,9 +209,10 @@ impl Shard {
         self.following.taking.set(self.following.taking.get() - 1);
         taken?;
         failures::fetch_succeeded(&from.failures, from.id);
-        let has_recovered = |it: &Followed| it.health.is_failing() && it.rests_until_ns.get() < heard_ns;
+        let has_recovered =
+            |it: &Followed| it.health.borrow().is_failing() && it.rests_until_ns.get() < heard_ns;
         for (followed, wanted) in asked.values().filter(|(it, _)| has_recovered(it)) {
-            self.following.reporter.fetched(&followed.health, &followed.partition, from.id, *wanted);
+            self.following.reporter.fetched(&followed.health.borrow(), &followed.partition, from.id, *wanted);
         }
         Ok(())
     }
@@ -244,7 +254,7 @@ impl Shard {
             return Some(Err(FetchError::Damaged));
         }
         if followed.is_slow.get() {
-            reporter.failed(&followed.health, partition, from.id, &FetchError::SlowDisk);
+            reporter.failed(&followed.health.borrow(), partition, from.id, &FetchError::SlowDisk);
             return Some(Ok(()));
         }
         let Some(written) = before(deadline_ns, partition.until_written()).await else {
@@ -262,7 +272,7 @@ impl Shard {
             return Some(Err(FetchError::Storage(error)));
         }
         if partition.has_stale_checkpoints() {
-            reporter.failed(&followed.health, partition, from.id, &FetchError::StaleCheckpoints);
+            reporter.failed(&followed.health.borrow(), partition, from.id, &FetchError::StaleCheckpoints);
         } else if partition.has_doubtful_start() {
             if host().now_ns() >= deadline_ns {
                 return None;
@@ -340,7 +350,12 @@ impl Shard {
             Ok(()) | Err(FetchError::Peer(_)) => outcome,
             Err(error) => {
                 self.metrics.replication.fetch_failures.add(1);
-                self.following.reporter.failed(&followed.health, &followed.partition, from.id, &error);
+                self.following.reporter.failed(
+                    &followed.health.borrow(),
+                    &followed.partition,
+                    from.id,
+                    &error,
+                );
                 let rest_ns = self.config.replication.fetch_backoff.as_nanos() as u64;
                 followed.rests_until_ns.set(host().now_ns() + rest_ns);
                 Ok(())
