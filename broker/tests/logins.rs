@@ -406,6 +406,24 @@ fn keys_that_the_identity_provider_withdraws_stop_counting() {
 }
 
 #[test]
+fn unreadable_trust_store_for_the_identity_provider_fails_the_configuration_check() {
+    let folder = commands::Folder::new("logins-provider-store");
+    let file = folder.path().join("server.properties");
+    for (store, is_valid) in [("ca.pem", true), ("missing.pem", false)] {
+        let settings = format!(
+            "listeners=SASL_PLAINTEXT://localhost:9092\nsasl.enabled.mechanisms=OAUTHBEARER\n\
+             sasl.oauthbearer.jwks.endpoint.url=https://localhost/keys\n\
+             sasl.oauthbearer.expected.issuer=issuer\nsasl.oauthbearer.expected.audience=kafka\n\
+             sasl.jaas.config=OAuthBearerLoginModule required ssl.truststore.location=\"{}/tests/fixtures/tls/{store}\";",
+            env!("CARGO_MANIFEST_DIR")
+        );
+        std::fs::write(&file, settings).unwrap();
+        let done = commands::offline(&["config", "check"], &file);
+        assert_eq!(done.code == 0, is_valid, "{done:?}");
+    }
+}
+
+#[test]
 fn refused_logins_are_all_counted_and_logged_once_per_cause() {
     let http = free_address();
     let broker = Guarded::start("logins-refused", &["cores=1", &format!("http_listen={http}")]);

@@ -54,7 +54,8 @@ impl JavaOptions {
             .map_err(|error| format!("cannot read {path}, which `-D{property}` in KAFKA_OPTS names: {error}"))
     }
 
-    /// Replaces each `${property}`. `None` if one is undefined. As in Java, `${{...}}` and an unclosed `${` stay.
+    /// Replaces each `${property}`. `None` if one is undefined. As in Java, `${{...}}` and an unclosed `${`
+    /// stay.
     pub(super) fn expand(&self, text: &str) -> Option<String> {
         let mut expanded = String::new();
         let mut rest = text;

@@ -90,8 +90,8 @@ impl Server {
     }
 }
 
-/// The client's last message: a security layer, a buffer size, and an authorization id. Kafka: that id is ignored,
-/// and the ticket alone says who the client is. Python's clients send the name of the service there.
+/// The client's last message: a security layer, a buffer size, and an authorization id. Kafka: that id is
+/// ignored, and the ticket alone says who the client is. Python's clients send the name of the service there.
 fn check_choice(choice: &[u8]) -> Result<(), &'static str> {
     match choice.first_chunk::<4>() {
         Some([layer, ..]) if *layer == NO_LAYER[0] => Ok(()),

@@ -10,8 +10,8 @@ use crate::peer::{Credentials, OwnKey};
 use crate::security::gssapi;
 use crate::shard::keys::{Keys, settings_towards_clients, ssl_settings};
 use crate::transport::key::Key;
-use crate::transport::sides;
 use crate::transport::stores::StoreError;
+use crate::transport::{sides, web};
 
 #[derive(Clone, Default)]
 pub(super) struct AllKeys {
@@ -45,6 +45,9 @@ impl AllKeys {
                 source: StoreError::Setting("sasl.jaas.config", why),
             };
             checked.map_err(refused)?;
+            if let Some(rules) = &sasl.oauthbearer {
+                web::check(&rules.jwks_url, &rules.https).map_err(refused)?;
+            }
         }
         let Some(membership) = &config.membership else {
             return Ok(Self { of_listeners, ..Self::default() });

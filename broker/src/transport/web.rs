@@ -13,6 +13,7 @@ use ureq::unversioned::transport::{ConnectProxyConnector, Connector, TcpConnecto
 use ureq::{Agent, Body};
 
 use super::settings::SslSettings;
+use super::sides;
 use connector::TlsConnector;
 
 const BYTES_MAX: u64 = 1 << 20;
@@ -26,6 +27,16 @@ pub(crate) fn read(url: &str, https: &SslSettings, patience: Duration) -> Result
     }
     let answer = agent(url, https, patience).get(url).call();
     body(url, answer)
+}
+
+/// Opens the stores that reading `url` needs, without connecting.
+pub(crate) fn check(url: &str, https: &SslSettings) -> Result<(), String> {
+    let stores = [&https.trust_store, &https.key_store];
+    if is_https(url) && stores.iter().any(|store| store.location.is_some() || store.certificates.0.is_some())
+    {
+        sides::client(https).map_err(|error| format!("HTTPS to {}: {error}", without_secrets(url)))?;
+    }
+    Ok(())
 }
 
 /// Sends a form as a client that has a name and a password.
@@ -43,10 +54,13 @@ pub(crate) fn post_form(
 
 fn agent(url: &str, https: &SslSettings, patience: Duration) -> Agent {
     // A redirect must not lead from HTTPS to HTTP, where anybody on the path could substitute keys.
-    let is_https = url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"));
-    let config = Agent::config_builder().timeout_global(Some(patience)).https_only(is_https).build();
+    let config = Agent::config_builder().timeout_global(Some(patience)).https_only(is_https(url)).build();
     let tcp = ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default());
     Agent::with_parts(config, tcp.chain(TlsConnector(https.clone())), DefaultResolver::default())
+}
+
+fn is_https(url: &str) -> bool {
+    url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"))
 }
 
 fn body(url: &str, answer: Result<Response<Body>, ureq::Error>) -> Result<Vec<u8>, String> {

@@ -30,7 +30,8 @@ impl JaasFile {
         }
     }
 
-    /// The options for a login module in the first of the sections that exists. Later sections are not searched.
+    /// The options for a login module in the first of the sections that exists. Later sections are not
+    /// searched.
     pub(crate) fn entry(&self, sections: &[&str], module: &str) -> Option<JaasEntry> {
         let (name, entries) = sections.iter().find_map(|name| self.sections.get_key_value(*name))?;
         let mut entries = entries.iter().filter(|entry| entry.module == module).cloned();

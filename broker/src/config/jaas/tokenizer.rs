@@ -1,5 +1,5 @@
-//! The tokens of JAAS text. Comments, quotes and escapes are those of Java's `StreamTokenizer`. Unquoted words
-//! may also contain characters for which Java demands quotes.
+//! The tokens of JAAS text. Comments, quotes and escapes are those of Java's `StreamTokenizer`. Unquoted
+//! words may also contain characters for which Java demands quotes.
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Token {
@@ -80,8 +80,9 @@ impl<'a> Tokenizer<'a> {
         };
         let end = self.rest.char_indices().find(ends_word).map_or(self.rest.len(), |(at, _)| at);
         let (word, rest) = self.rest.split_at(end);
-        // Java cuts the word at the slash and ignores the rest of the line. On the last line that loses the `;`, so
-        // only the whole word can be meant. Elsewhere either reading could grant what was not intended.
+        // Java cuts the word at the slash and ignores the rest of the line. On the last line that loses the
+        // `;`, so only the whole word can be meant. Elsewhere either reading could grant what was not
+        // intended.
         if word.contains('/') && rest.trim_end().contains(LINE_ENDS) {
             return Err(
                 "an unquoted value contains `/`, which begins a comment in Java; put the value in quotes",

@@ -13,8 +13,9 @@ pub(super) struct LoginModules<'a> {
 }
 
 impl LoginModules<'_> {
-    /// In Kafka's order: the listener's `sasl.jaas.config`, section `LISTENER.KafkaServer`, section `KafkaServer`.
-    /// The general `sasl.jaas.config`, which Kafka's brokers ignore, comes last. A setting may name any module.
+    /// In Kafka's order: the listener's `sasl.jaas.config`, section `LISTENER.KafkaServer`, section
+    /// `KafkaServer`. The general `sasl.jaas.config`, which Kafka's brokers ignore, comes last. A setting may
+    /// name any module.
     pub(super) fn find(&self, mechanism: Mechanism) -> Result<Option<JaasEntry>, String> {
         let own = self.values.narrowed_to(self.listener);
         let is_own =

@@ -297,8 +297,8 @@ impl Context {
     /// `default_realm` of krb5.conf, if it has one.
     pub(super) fn default_realm(&self) -> Option<String> {
         let (mut kerberos, mut realm) = (null_mut(), null_mut());
-        // SAFETY: each pointer is used only after the call that fills it has succeeded, and is freed once, after its
-        // last use. The realm ends with zero.
+        // SAFETY: each pointer is used only after the call that fills it has succeeded, and is freed once,
+        // after its last use. The realm ends with zero.
         unsafe {
             if (self.library.init_kerberos)(&mut kerberos) != 0 {
                 return None;

@@ -59,7 +59,8 @@ struct Curve {
 
 impl Jwks {
     pub(crate) fn parse(text: &[u8]) -> Result<Self, String> {
-        // Not the parser's message: it may quote the document, which could be a secret that was named by mistake.
+        // Not the parser's message: it may quote the document, which could be a secret that was named by
+        // mistake.
         serde_json::from_slice(text).map_err(|error| {
             format!("not a JSON Web Key Set (line {}, column {})", error.line(), error.column())
         })

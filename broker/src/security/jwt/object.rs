@@ -1,5 +1,5 @@
-//! A JSON object of JOSE: a header, a set of claims, or a key. A member of the wrong type is an error and never
-//! counts as absent, because absence often means that nothing is restricted.
+//! A JSON object of JOSE: a header, a set of claims, or a key. A member of the wrong type is an error and
+//! never counts as absent, because absence often means that nothing is restricted.
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
 use serde_json::{Map, Value};

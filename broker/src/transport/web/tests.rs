@@ -22,7 +22,8 @@ fn settings(files: &[(&str, &str)]) -> SslSettings {
     settings.unwrap()
 }
 
-/// Reads from a server that requires a client certificate and responds once. `PORT` in the response is its port.
+/// Reads from a server that requires a client certificate and responds once. `PORT` in the response is its
+/// port.
 fn fetch(client: &[(&str, &str)], response: &'static str) -> Result<Vec<u8>, String> {
     let config = sides::server(&settings(&[("keystore", "server.pem"), ("truststore", "ca.pem")])).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
