@@ -264,9 +264,19 @@ impl Transactions {
         };
         match reply {
             Some(reply) => draft.answer(ticket, reply),
+            // A waiting request occupies a connection between brokers, which healthy transactions need, too.
+            None if self.is_stalled(&command, draft) => {
+                command.refuse(ErrorCode::CONCURRENT_TRANSACTIONS, draft)
+            }
             // The markers of the last transaction are on their way.
             None => self.waiting.add(command, draft.now.uptime),
         }
+    }
+
+    /// Whether the markers that a command would wait for have already taken longer than it would wait.
+    fn is_stalled(&self, command: &Command, draft: &Draft) -> bool {
+        let transaction = command.id().and_then(|id| self.ids.get(id));
+        transaction.is_some_and(|it| draft.now.wall.0.saturating_sub(it.updated_ms) >= waiting::PATIENCE_MS)
     }
 
     fn tick_now(&mut self, draft: &mut Draft) {

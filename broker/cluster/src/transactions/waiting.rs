@@ -8,7 +8,7 @@ use super::command::Command;
 use crate::machine::Uptime;
 
 /// After so long a client is told to ask again.
-const PATIENCE_MS: i64 = 1_000;
+pub(super) const PATIENCE_MS: i64 = 1_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
