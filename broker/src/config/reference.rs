@@ -81,8 +81,8 @@ and nothing in it is quoted. This broker's own settings may stand there, too.
   that does not look like a setting is named by its number, as it may be part of a secret.
 - What protects something is not: with a plug-in as authorizer, a policy, a quota plug-in or tiered storage the broker does not start until that is
   taken back on the command line. Kafka's own authorizer is built in.
-- Listeners with TLS or SASL keep their settings: see [security.md](security.md). One that cannot be served (no key, a JKS store, a
-  plug-in that checks passwords) stays closed, or refuses the start if it has no other beside it. A plug-in that names principals,
+- Listeners with TLS or SASL keep their settings: see [security.md](security.md). One that cannot be served (no key, a JCEKS store, a
+  plug-in that checks passwords) stays closed, or refuses the start if it is the only one or the one between brokers. A plug-in that names principals,
   checks tokens or makes TLS engines refuses the start.
 - A node that is one of several, or whose metadata is in ZooKeeper, cannot be taken over. Migrate to KRaft first.
 - On a single node every topic gets one replica, whatever the file's replication factors say.
