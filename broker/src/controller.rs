@@ -51,23 +51,23 @@ pub(crate) struct Decided {
     pub(crate) kraft_version: i16,
 }
 
-impl Decided {
-    /// Ids of the topics that were removed, by their names.
-    pub(crate) fn removed_topics(&self) -> HashMap<String, Vec<Uuid>> {
-        let (mut names, mut removed) = (HashMap::new(), HashMap::<_, Vec<_>>::new());
-        for (_, record) in self.records.iter() {
-            match record {
-                MetadataRecord::Topic(topic) => _ = names.insert(topic.topic_id, topic.name.clone()),
-                MetadataRecord::RemoveTopic(gone) => {
-                    if let Some(name) = names.remove(&gone.topic_id) {
-                        removed.entry(name).or_default().push(gone.topic_id);
-                    }
+/// Ids of the topics that were removed, by their names.
+pub(crate) fn removed_topics<'a>(
+    records: impl Iterator<Item = &'a MetadataRecord>,
+) -> HashMap<String, Vec<Uuid>> {
+    let (mut names, mut removed) = (HashMap::new(), HashMap::<_, Vec<_>>::new());
+    for record in records {
+        match record {
+            MetadataRecord::Topic(topic) => _ = names.insert(topic.topic_id, topic.name.clone()),
+            MetadataRecord::RemoveTopic(gone) => {
+                if let Some(name) = names.remove(&gone.topic_id) {
+                    removed.entry(name).or_default().push(gone.topic_id);
                 }
-                _ => {}
             }
+            _ => {}
         }
-        removed
     }
+    removed
 }
 
 /// How the metadata log stands, which this node leads alone.

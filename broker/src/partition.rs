@@ -231,6 +231,11 @@ impl Partition {
         if let Some(commit_log) = &*home.commit_log.borrow() {
             log.commit_with(commit_log.clone());
         }
+        if home.discarded.borrow().contains(&(self.dir.topic_id, self.dir.partition)) {
+            // Order: before the first append, or a crash would replay the old replica's records into this one.
+            log.disown_left().await?;
+            home.discarded.borrow_mut().remove(&(self.dir.topic_id, self.dir.partition));
+        }
         if given_up && let Err(error) = log.disown_left().await {
             tracing::warn!(partition = %self.dir, %error, "what was given up may come back after a crash");
         }
@@ -439,8 +444,7 @@ impl Partition {
             host().spawn(Class::Background, Box::pin(leftovers::remove(removal)));
         }
         self.forget_offsets_from(0);
-        self.forget();
-        self.home().left.borrow_mut().remove(&(self.dir.topic_id, self.dir.partition));
+        self.home().discard(&self.dir);
         *self.state.borrow_mut() = State::Closed(None);
         Ok(())
     }

@@ -18,7 +18,7 @@ use storage::disk::{Class, LocalFuture};
 
 use crate::admin::{self, systemd};
 use crate::config::Config;
-use crate::controller::{Controller, ControllerError, Epochs, Node, Replayed};
+use crate::controller::{Controller, ControllerError, Epochs, Node, Replayed, removed_topics};
 use crate::metrics::Metrics;
 use crate::net::listener::{accept_all, open};
 use crate::partition::home::{Cluster, Home, Place};
@@ -38,6 +38,7 @@ pub(crate) mod keys;
 mod membership;
 mod signals;
 pub mod simulated;
+mod strays;
 
 use keys::AllKeys;
 
@@ -57,6 +58,8 @@ pub(crate) enum ServerError {
     Machine(#[from] io::Error),
     #[error("metadata log: {0}")]
     Metadata(String),
+    #[error("{0}")]
+    Membership(String),
 }
 
 /// What every core starts from.
@@ -165,8 +168,8 @@ async fn core(start: Arc<Start>) {
         if failed {
             shard.begin_closing();
         }
+        chores::start(&shard).await;
     }
-    chores::start(&shard).await;
     shard.until_closing().await;
     if shard.core == 0 {
         close(&shard).await;
@@ -199,7 +202,7 @@ async fn lead(shard: &Rc<Shard>, start: &Start) -> Result<Vec<Listening>, Server
     let epochs = controller.epochs();
     tracing::info!(epoch = epochs.current, ours_since = epochs.ours_since, "leads the metadata log");
     end_with(controller.failed());
-    let removed = replayed.removed_topics();
+    let removed = removed_topics(replayed.records.iter().map(|(_, record)| record));
     // Order: what is noted of a log counts only where the metadata says that it lies.
     shard.publish_replayed(replayed).await;
     prepare_logs(shard, stops, epochs).await.map_err(storage)?;
@@ -209,6 +212,7 @@ async fn lead(shard: &Rc<Shard>, start: &Start) -> Result<Vec<Listening>, Server
     shard.take_office(controller, &node, judged.assignments, left_behind).await.map_err(metadata)?;
     unsynced::begin(&shard.homes).await.map_err(storage)?;
     clear_leftovers(shard, &removed).await?;
+    start_chores(shard).await;
     shard.prepare_keys().await.map_err(|(listener, source)| ServerError::Keys { listener, source })?;
     let open = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
         shard.own_coordinators::<Groups>();
@@ -221,6 +225,19 @@ async fn lead(shard: &Rc<Shard>, start: &Start) -> Result<Vec<Listening>, Server
     shard.on_every_core(open).await;
     shard.settle_left();
     Ok(listening)
+}
+
+/// On every core but core 0, which starts its own when it has nothing else to do.
+async fn start_chores(shard: &Rc<Shard>) {
+    let starting = shard.on_every_core(|shard| {
+        let shard = shard.clone();
+        Box::pin(async move {
+            if shard.core != 0 {
+                chores::start(&shard).await;
+            }
+        })
+    });
+    starting.await;
 }
 
 /// What earlier runs had set aside, or had no time to.
@@ -309,7 +326,10 @@ async fn forget_noted(shard: &Rc<Shard>, removed: HashSet<String>) {
     shard
         .on_every_core(move |shard| {
             let is_here = |topic: &str, index: i32| {
-                shard.partition_id(topic, index).is_ok_and(|id| shard.owner(id) == shard.core)
+                let is_stored = |id| shard.config.membership.is_none() || shard.has_replica(id);
+                shard
+                    .partition_id(topic, index)
+                    .is_ok_and(|id| shard.owner(id) == shard.core && is_stored(id))
             };
             for home in &shard.homes {
                 let mut noted = home.noted.borrow_mut();

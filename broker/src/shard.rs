@@ -7,7 +7,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::data_dirs::Assignment;
 use cluster::groups::Groups;
 use cluster::metadata::Image;
 use cluster::transactions::Transactions;
@@ -29,6 +28,7 @@ use crate::promise::{Promise, promise};
 use crate::telemetry::Telemetry;
 
 pub(crate) mod access;
+mod assignments;
 mod brokers;
 pub(crate) mod budget;
 pub(crate) mod catalogues;
@@ -76,6 +76,7 @@ pub(crate) mod verifying;
 pub(crate) mod whole_metadata;
 
 use access::audit::Audit;
+use assignments::Assignments;
 use brokers::Brokers;
 use budget::ReadBudget;
 use cleaning::Cleaning;
@@ -141,8 +142,7 @@ pub(crate) struct Shard {
     throttles: [Throttle; 2],
     /// They are followed, and it is known what is led here.
     has_replicas: Cell<bool>,
-    /// Copies whose directory this broker chose, and the controller is to hear of.
-    unassigned: RefCell<Vec<Assignment>>,
+    assignments: Assignments,
     jwks: JwksOfListeners,
     token_credentials: TokenCredentials,
     pub(crate) mailbox: Mailbox,
@@ -211,7 +211,7 @@ impl Shard {
             following: Following::default(),
             throttles: Default::default(),
             has_replicas: Cell::new(false),
-            unassigned: RefCell::default(),
+            assignments: Assignments::default(),
             jwks: JwksOfListeners::default(),
             token_credentials: TokenCredentials::default(),
             mailbox: Mailbox::default(),

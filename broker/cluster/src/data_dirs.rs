@@ -2,8 +2,8 @@
 //! what the metadata says; only then is anything written.
 //!
 //! A folder counts where it lies. The metadata says where a partition belongs that has no folder: in a directory that is
-//! there it is empty, in one that is not there it is offline, and never served as new. Only where another broker has it in
-//! sync, and a directory was formatted in the place of the missing one, is it copied there.
+//! there it is empty, in one that is not there it is offline, and never served as new. A cluster member can copy it from
+//! another broker: see [`member`].
 //!
 //! A copy that was to replace a log in another directory counts if the metadata says its directory: that is written when the
 //! copy is whole, and nothing is appended to the old folder afterwards.
@@ -14,6 +14,9 @@ use protocol::ids::Uuid;
 
 use crate::metadata::topics::directory;
 use crate::metadata::{Image, Partition};
+
+pub mod member;
+pub mod reassigned;
 
 /// A data directory as it was found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -156,19 +159,8 @@ pub fn unclear(dirs: &[DataDir], image: &Image, node_id: i32) -> Vec<(usize, usi
 /// Judges the directories of `log.dirs`, in which [`unclear`] folders have been read. `Err` says why the broker must not
 /// start, and what to do.
 pub fn judge(dirs: &[DataDir], image: &Image, node_id: i32) -> Result<Judgement, String> {
-    if let Some(used) = dirs.iter().find(|dir| image.brokers.is_empty() && dir.has_partitions()) {
-        // Its folder may be a mount point, too.
-        return Err(format!(
-            "the metadata log (__cluster_metadata-0) is empty, though {} holds partitions. If it has a disk of its own, mount \
-             that; else bring the folder back from a backup",
-            used.path
-        ));
-    }
-    let mut judge = Judge { dirs, image, node_id, places: HashMap::new(), found: Judgement::default() };
-    judge.find_places()?;
-    judge.identify()?;
-    judge.assign();
-    Ok(judge.found)
+    let unused = dirs.iter().filter(|dir| !dir.was_used && dir.folders.is_empty());
+    Judge::run(dirs, image, node_id, &unused.filter_map(|dir| dir.id).collect::<Vec<_>>())
 }
 
 struct Judge<'a> {
@@ -181,11 +173,33 @@ struct Judge<'a> {
 }
 
 impl<'a> Judge<'a> {
+    /// `new_dirs` get the replicas of missing directories that other brokers have in sync.
+    fn run(
+        dirs: &'a [DataDir],
+        image: &'a Image,
+        node_id: i32,
+        new_dirs: &[Uuid],
+    ) -> Result<Judgement, String> {
+        if let Some(used) = dirs.iter().find(|dir| image.brokers.is_empty() && dir.has_partitions()) {
+            // Its folder may be a mount point, too.
+            return Err(format!(
+                "the metadata log (__cluster_metadata-0) is empty, though {} holds partitions. If it has a disk of its own, mount \
+                 that; else bring the folder back from a backup",
+                used.path
+            ));
+        }
+        let mut judge = Self { dirs, image, node_id, places: HashMap::new(), found: Judgement::default() };
+        judge.find_places()?;
+        judge.identify()?;
+        judge.assign(new_dirs);
+        Ok(judge.found)
+    }
+
     /// This broker's replicas, each with where it is said to be.
     fn replicas(&self) -> impl Iterator<Item = (Uuid, &'a Partition, Uuid)> + use<'a> {
         let (node_id, dirs) = (self.node_id, self.dirs);
         let meant = move |said: Uuid| {
-            dirs.iter().filter_map(|dir| dir.id).find(|id| directory::in_repair(*id) == said).unwrap_or(said)
+            dirs.iter().filter_map(|dir| dir.id).find(|id| member::denotes(said, *id)).unwrap_or(said)
         };
         let partitions =
             self.image.topics.iter().flat_map(|topic| topic.partitions().iter().map(|it| (topic.id, it)));
@@ -318,11 +332,9 @@ impl<'a> Judge<'a> {
     }
 
     /// Compares where each partition lies, or belongs, with what the metadata says.
-    fn assign(&mut self) {
+    fn assign(&mut self, new_dirs: &[Uuid]) {
         let mut counts: BTreeMap<Uuid, usize> = self.found.ids.iter().map(|id| (*id, 0)).collect();
         let (mut unplaced, mut missed) = (Vec::new(), BTreeSet::new());
-        let unused = self.dirs.iter().filter(|dir| !dir.was_used && dir.folders.is_empty());
-        let new_dirs: Vec<Uuid> = unused.filter_map(|dir| dir.id).collect();
         let is_only = self.found.ids.len() == 1 && self.found.missing.is_empty();
         for (topic_id, it, said) in self.replicas() {
             let place = self.places.get(&(topic_id, it.index)).map(|at| self.found.ids[*at]);

@@ -18,6 +18,8 @@ pub(crate) struct ActiveController {
     bootstrap: Vec<Address>,
     next: Cell<usize>,
     leader: RefCell<Option<Leader>>,
+    /// The leader of the last log line, which is not repeated when it is lost and found again.
+    logged: RefCell<Option<Leader>>,
     epoch: Cell<i32>,
     pub(super) credentials: Credentials,
 }
@@ -38,6 +40,7 @@ impl ActiveController {
             bootstrap,
             next: Cell::new(first),
             leader: RefCell::default(),
+            logged: RefCell::default(),
             epoch: Cell::new(epoch),
             credentials,
         })
@@ -70,7 +73,7 @@ impl ActiveController {
         let is_new = epoch > self.epoch.replace(epoch);
         let leader = address.filter(|_| id >= 0).map(|address| Leader { id, address });
         if let Some(leader) = leader {
-            if self.leader.borrow().as_ref() != Some(&leader) {
+            if self.logged.replace(Some(leader.clone())).as_ref() != Some(&leader) {
                 tracing::info!(controller = id, address = %leader.address, epoch, "the cluster's controller");
             }
             *self.leader.borrow_mut() = Some(leader);

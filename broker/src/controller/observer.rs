@@ -2,7 +2,7 @@
 //! them has it.
 //!
 //! What lies behind that may still be taken back, so it is kept, too, but counts for nothing yet. A power cut may cost the last of it
-//! here: it is fetched again.
+//! here: it is fetched again. So is all of it if it is missing, damaged or not the controllers'.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -12,28 +12,31 @@ use std::time::Duration;
 use cluster::metadata::{Image, MetadataRecord};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
-use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
-use protocol::messages::fetch_response::{NodeEndpoint, PartitionData};
-use protocol::messages::{FetchRequest, FetchResponse};
-use protocol::records::batch::batches;
 use reactor::host;
-use storage::Error;
+use storage::data_dir::{FolderState, folder_name_aside};
 use storage::disk::{Class, Disk};
-use storage::log::{Durability, Log, Offsets, Stamp};
+use storage::format::METADATA_LOG;
+use storage::log::{Durability, Log};
+use storage::{Error, folder};
 
 use super::active::ActiveController;
 use super::history::History;
 use super::quorum_state::{KnownEpoch, QuorumState};
-use super::replay::{Contents, open, remove_segments};
-use super::snapshot::{Folder, SnapshotId};
+use super::replay::{Contents, open};
+use super::snapshot::Folder;
 use super::upkeep::{Newest, Upkeep};
-use super::{ControllerError, METADATA_TOPIC, Node};
+use super::{ControllerError, Epochs, METADATA_NAME, Node};
 use crate::config::membership::Address;
+use crate::metrics::Metrics;
 use crate::partition::home::Home;
-use crate::peer::{Credentials, Peer, PeerError};
+use crate::peer::{Credentials, PeerError};
 use crate::promise::{Promise, promise};
 
+mod backlog;
 mod fetch_snapshot;
+mod fetcher;
+
+use fetcher::Fetcher;
 
 /// What there is to apply, in its order.
 pub(crate) enum News {
@@ -56,12 +59,16 @@ pub(crate) struct Observer {
     /// The offset behind the last record that every core has applied.
     applied: Cell<i64>,
     kraft_version: Cell<i16>,
-    /// In `quorum-state`.
-    noted_epoch: Cell<Option<i32>>,
+    /// When records or a part of a snapshot last arrived.
+    progress_ns: Cell<u64>,
     /// Nobody but Millstream ran on these data since they were last noted.
     is_ours: bool,
+    /// There was no log, so nothing tells who ran last.
+    is_new: bool,
+    metrics: Rc<Metrics>,
 }
 
+#[derive(Default)]
 struct State {
     /// Whoever applies the metadata has taken everything below.
     taken: i64,
@@ -71,37 +78,65 @@ struct State {
     snapshot: Option<Box<Image>>,
     /// A majority has everything below; -1 until a controller has said so.
     high_watermark: i64,
-    /// The last answer did not hold all that a majority has.
-    is_behind: bool,
+    /// Everything below the controller's high watermark was here after the last fetch.
+    is_current: bool,
+    /// Something was taken, so the log can no longer be replaced.
+    is_in_use: bool,
+    /// A snapshot was fetched in place of records.
+    has_gap: bool,
+    /// Why the last fetch failed.
+    failure: Option<String>,
+    /// How the log that the start found differs from the controllers'. Fetching has stopped.
+    divergence: Option<String>,
 }
 
-/// Kafka's word for a leader that is not known.
-const NOBODY: i32 = -1;
-const WAIT_MS: i32 = 500;
+/// Why a starting broker does not get the controllers' metadata.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CatchUpError {
+    #[error("{0}")]
+    Diverged(String),
+    #[error(
+        "no metadata came from the controllers within initial.broker.registration.timeout.ms ({} ms): {cause}",
+        .timeout.as_millis()
+    )]
+    TimedOut { timeout: Duration, cause: String },
+    #[error("the metadata log has failed: {0}")]
+    Log(Error),
+}
+
 const ANSWER_BYTES: i32 = 1 << 20;
 /// Kafka: when nothing comes for so long, another controller is asked.
 const PATIENCE: Duration = Duration::from_secs(2);
-const RETRY: Duration = Duration::from_millis(50);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CATCH_UP_STEP: Duration = Duration::from_millis(5);
 
 impl Observer {
-    /// Reads what lies here. Nothing of it counts before a controller was heard.
+    /// Reads the local log. Nothing of it counts before a controller has confirmed it; a damaged one is set aside.
     pub(crate) async fn open(
         home: &Home,
         node: &Node,
-        controllers: Vec<Address>,
-        credentials: Credentials,
+        controllers: &[Address],
+        credentials: &Credentials,
+    ) -> Result<Rc<Self>, ControllerError> {
+        // The stored epoch is not used: it would hide restored controllers for ever.
+        let active = ActiveController::new(controllers.to_vec(), credentials.clone(), 0);
+        match Self::read(home, node, active.clone()).await {
+            Err(error) if is_damage(&error) => {
+                set_aside(&*home.disk, &error.to_string()).await?;
+                Self::read(home, node, active).await
+            }
+            read => read,
+        }
+    }
+
+    async fn read(
+        home: &Home,
+        node: &Node,
+        active: Rc<ActiveController>,
     ) -> Result<Rc<Self>, ControllerError> {
         let disk = home.disk.clone();
         let folder = Folder::look(&*disk).await?;
-        let found = match Contents::newest_snapshot(&*disk, &folder, node).await {
-            Err(error @ (ControllerError::Hole { .. } | ControllerError::Torn { .. })) => {
-                tracing::warn!(%error, "the metadata is fetched anew");
-                remove_segments(&*disk).await?;
-                Contents::nothing(node)
-            }
-            found => found?,
-        };
+        let found = Contents::newest_snapshot(&*disk, &folder, node).await?;
         let log = open(home, node, found.snapshot, Durability::Written).await?;
         let from = found.snapshot.map_or(0, |snapshot| snapshot.offset).max(log.start_offset());
         let mut pending = VecDeque::new();
@@ -121,9 +156,10 @@ impl Observer {
         let snapshot = found.snapshot.map(|_| Box::new(found.machine.into_image()));
         Ok(Rc::new(Self {
             upkeep: Upkeep::begin(disk.clone(), log.clone(), node.metadata_log, newest).await?,
+            is_new: log.end_offset() == 0,
             disk,
             log,
-            active: ActiveController::new(controllers, credentials, last.epoch),
+            active,
             node_id: node.settings.node_id,
             cluster_id: node.cluster_id.clone(),
             metadata_dir: node.metadata_dir,
@@ -132,14 +168,21 @@ impl Observer {
                 pending,
                 snapshot,
                 high_watermark: -1,
-                is_behind: false,
+                ..State::default()
             }),
             waiting: RefCell::default(),
             applied: Cell::new(0),
             kraft_version: Cell::new(quorum.level()),
-            noted_epoch: Cell::new(None),
+            progress_ns: Cell::new(0),
             is_ours: last.ours_since <= last.epoch,
+            metrics: home.metrics.clone(),
         }))
+    }
+
+    /// After [`CatchUpError::Diverged`]: the next [`Self::open`] begins with an empty log.
+    pub(crate) async fn discard(&self, why: &str) -> Result<(), ControllerError> {
+        self.close().await?;
+        Ok(set_aside(&*self.disk, why).await?)
     }
 
     pub(crate) fn active(&self) -> &Rc<ActiveController> {
@@ -152,6 +195,29 @@ impl Observer {
 
     pub(crate) fn is_ours(&self) -> bool {
         self.is_ours
+    }
+
+    pub(crate) fn epochs(&self) -> Epochs {
+        Epochs::of_member(self.is_ours || self.is_new)
+    }
+
+    pub(crate) fn metrics(&self) -> &Metrics {
+        &self.metrics
+    }
+
+    /// Whether a snapshot has stood in for records that this broker never saw.
+    pub(crate) fn has_gap(&self) -> bool {
+        self.state.borrow().has_gap
+    }
+
+    /// Why the applied metadata may be out of date, if it may.
+    pub(crate) fn delay(&self) -> Option<String> {
+        let state = self.state.borrow();
+        let is_applying = self.applied.get() < state.high_watermark;
+        state
+            .failure
+            .clone()
+            .or_else(|| is_applying.then(|| "fetched records are not applied yet".to_owned()))
     }
 
     /// The log takes nothing more, though nobody closed it.
@@ -171,7 +237,7 @@ impl Observer {
     /// Waits until there is something that counts and was not taken yet, if only that the log went on.
     pub(crate) async fn next(&self) -> News {
         loop {
-            if let Some(news) = self.state.borrow_mut().take() {
+            if let Some(news) = self.try_next() {
                 return news;
             }
             let (promise, promised) = promise();
@@ -180,25 +246,53 @@ impl Observer {
         }
     }
 
-    /// Whether [`Self::next`] has more to give of what is decided already.
-    pub(crate) fn has_more(&self) -> bool {
-        let state = self.state.borrow();
-        state.has_news() || state.is_behind
+    /// The offset after the last record that was taken.
+    pub(crate) fn taken_offset(&self) -> i64 {
+        self.state.borrow().taken
+    }
+
+    pub(crate) fn try_next(&self) -> Option<News> {
+        self.state.borrow_mut().take()
+    }
+
+    /// Waits until everything that the controllers have committed is here, and at least all below `offset`. The
+    /// timeout runs from the last progress, for there may be much to fetch.
+    pub(crate) async fn catch_up(&self, offset: i64, timeout: Duration) -> Result<(), CatchUpError> {
+        self.progress_ns.set(host().now_ns());
+        loop {
+            {
+                let state = self.state.borrow();
+                if state.is_current && state.high_watermark >= offset.max(state.taken) {
+                    return Ok(());
+                }
+                if let Some(why) = &state.divergence {
+                    return Err(CatchUpError::Diverged(why.clone()));
+                }
+                if let Some(error) = self.log.fenced() {
+                    return Err(CatchUpError::Log(error));
+                }
+                if Duration::from_nanos(host().now_ns() - self.progress_ns.get()) > timeout {
+                    let cause = state.failure.as_deref().unwrap_or("the controllers commit nothing");
+                    return Err(CatchUpError::TimedOut { timeout, cause: cause.to_owned() });
+                }
+            }
+            host().sleep(CATCH_UP_STEP).await;
+        }
     }
 
     /// Begins to fetch, and goes on until the log is closed.
     pub(crate) fn begin(self: &Rc<Self>) {
-        let this = self.clone();
-        host().spawn(Class::Append, Box::pin(async move { this.follow().await }));
+        host().spawn(Class::Append, Box::pin(Fetcher::new(self.clone()).run()));
         let this = Rc::downgrade(self);
         let tending = async move {
             while let Some(observer) = this.upgrade()
                 && observer.log.fenced().is_none()
             {
-                observer
-                    .upkeep
-                    .look(async || observer.applied.get().min(observer.log.durable_offset()))
-                    .await;
+                // Order: the start reads the history before a snapshot replaces it.
+                if observer.applied.get() > 0 {
+                    let settled = async || observer.applied.get().min(observer.log.durable_offset());
+                    observer.upkeep.look(settled).await;
+                }
                 drop(observer);
                 host().sleep(LOOK_EVERY).await;
             }
@@ -206,156 +300,14 @@ impl Observer {
         host().spawn(Class::Background, Box::pin(tending));
     }
 
-    async fn follow(self: Rc<Self>) {
-        let mut peer: Option<Peer> = None;
-        let mut told = false;
-        while self.log.fenced().is_none() {
-            let address = self.active.to_ask();
-            let mut asked = peer.take().filter(|peer| *peer.address() == address).unwrap_or_else(|| {
-                Peer::new(address, format!("raft-client-{}", self.node_id), &self.active.credentials)
-            });
-            match self.fetch(&mut asked).await {
-                Ok(true) => peer = Some(asked),
-                Ok(false) => {
-                    peer = Some(asked);
-                    host().sleep(RETRY).await;
-                }
-                Err(error) => {
-                    // That does not pass by itself.
-                    if matches!(error, ObserveError::OtherCluster(_)) && !std::mem::replace(&mut told, true) {
-                        tracing::warn!(%error, "metadata cannot be fetched");
-                    }
-                    tracing::debug!(%error, "metadata cannot be fetched");
-                    self.active.lose();
-                    host().sleep(RETRY).await;
-                }
-            }
-        }
-    }
-
-    /// One fetch. False: whoever was asked has nothing to give.
-    async fn fetch(&self, peer: &mut Peer) -> Result<bool, ObserveError> {
-        let answer: FetchResponse = peer.ask(&self.request(), PATIENCE).await?;
-        if answer.error_code == ErrorCode::INCONSISTENT_CLUSTER_ID.0 {
-            return Err(ObserveError::OtherCluster(self.cluster_id.clone()));
-        }
-        let endpoints = answer.node_endpoints;
-        let found = answer.responses.into_iter().next().and_then(|topic| topic.partitions.into_iter().next());
-        let Some(found) = found else { return Ok(false) };
-        self.hear_leader(&found, &endpoints);
-        if found.error_code != 0 {
-            if !matches!(
-                ErrorCode(found.error_code),
-                ErrorCode::NOT_LEADER_OR_FOLLOWER
-                    | ErrorCode::FENCED_LEADER_EPOCH
-                    | ErrorCode::UNKNOWN_LEADER_EPOCH
-            ) {
-                self.active.lose();
-            }
-            return Ok(false);
-        }
-        self.note_epoch().await?;
-        if found.snapshot_id.end_offset >= 0 {
-            let id = SnapshotId { offset: found.snapshot_id.end_offset, epoch: found.snapshot_id.epoch };
-            self.take_snapshot(peer, id).await?;
-        } else if found.diverging_epoch.end_offset >= 0 {
-            self.cut(found.diverging_epoch.epoch, found.diverging_epoch.end_offset).await?;
-        } else {
-            self.take_records(&found).await?;
-        }
-        Ok(true)
-    }
-
-    fn request(&self) -> FetchRequest {
-        let state = self.state.borrow();
-        let partition = FetchPartition {
-            partition: 0,
-            current_leader_epoch: self.active.epoch(),
-            fetch_offset: self.log.end_offset(),
-            last_fetched_epoch: self.last_epoch(),
-            partition_max_bytes: 0,
-            replica_directory_id: self.metadata_dir,
-            high_watermark: state.high_watermark,
-            ..FetchPartition::default()
-        };
-        FetchRequest {
-            cluster_id: Some(self.cluster_id.clone()),
-            replica_state: ReplicaState { replica_id: self.node_id, replica_epoch: -1 },
-            max_wait_ms: WAIT_MS,
-            min_bytes: 0,
-            max_bytes: ANSWER_BYTES,
-            topics: vec![FetchTopic {
-                topic_id: METADATA_TOPIC,
-                partitions: vec![partition],
-                ..FetchTopic::default()
-            }],
-            ..FetchRequest::default()
-        }
-    }
-
-    /// Of the last record, which may be one of a snapshot.
-    fn last_epoch(&self) -> i32 {
-        self.log.latest_epoch().or_else(|| self.upkeep.newest().map(|it| it.epoch)).unwrap_or(0)
-    }
-
-    fn hear_leader(&self, found: &PartitionData, endpoints: &[NodeEndpoint]) {
-        let leader = &found.current_leader;
-        let endpoint = endpoints.iter().find(|it| it.node_id == leader.leader_id);
-        let address = endpoint
-            .and_then(|it| Some(Address { host: it.host.clone(), port: u16::try_from(it.port).ok()? }));
-        if leader.leader_epoch >= 0 {
-            self.active.hear(leader.leader_id, leader.leader_epoch, address);
-        }
-    }
-
-    /// Kafka's note of the epoch, for whoever starts on these data next.
-    async fn note_epoch(&self) -> Result<(), Error> {
-        let epoch = self.active.epoch();
-        if self.noted_epoch.get() != Some(epoch) {
-            let leader_id = self.active.leader_id().unwrap_or(NOBODY);
-            QuorumState::of_follower(epoch).write(&*self.disk, leader_id).await?;
-            self.noted_epoch.set(Some(epoch));
-        }
-        Ok(())
-    }
-
-    async fn take_records(&self, found: &PartitionData) -> Result<(), ObserveError> {
-        let records = found.records.as_deref().unwrap_or_default();
-        let mut taken = Vec::new();
-        let appended = self.append(records, &mut taken).await;
-        let end_offset = self.log.end_offset();
-        self.log.flush().await;
-        // Invariant: what is pending is what the log has, whatever went wrong half-way. Without room it takes back what came.
-        let kept = self.log.durable_offset();
+    /// Everything below `end_offset` is fetched now. `high_watermark`: the controller's, -1 just after its election.
+    fn take_records(&self, records: Vec<(i64, MetadataRecord)>, end_offset: i64, high_watermark: i64) {
         let mut state = self.state.borrow_mut();
-        state.pending.extend(taken.into_iter().filter(|(at, _)| *at < kept));
-        state.high_watermark = state.high_watermark.max(found.high_watermark.min(kept));
-        state.is_behind = kept < found.high_watermark;
+        state.pending.extend(records);
+        state.high_watermark = state.high_watermark.max(high_watermark.min(end_offset));
+        state.is_current = (0..=end_offset).contains(&high_watermark);
         drop(state);
         self.tell();
-        if kept < end_offset { Err(self.log.fenced().unwrap_or(Error::Full).into()) } else { appended }
-    }
-
-    async fn append(
-        &self,
-        records: &[u8],
-        taken: &mut Vec<(i64, MetadataRecord)>,
-    ) -> Result<(), ObserveError> {
-        let mut history = History::new(|record, at| {
-            taken.push((at, record));
-            Ok(())
-        });
-        for batch in batches(records) {
-            let batch = batch.map_err(|error| ObserveError::Batch(error.to_string()))?;
-            batch.verify_crc().map_err(|error| ObserveError::Batch(error.to_string()))?;
-            history.batch(&batch, None).await?;
-            let stamp = Stamp { leader_epoch: -1, log_append_time: None, offsets: Offsets::Keep };
-            let appended = self.log.append(batch.bytes(), stamp, host().wall_ms());
-            appended.map_err(storage::log::AppendError::into_storage)?;
-            self.kraft_version.set(self.kraft_version.get().max(history.quorum.level()));
-            self.upkeep.note_appended(batch.bytes().len());
-        }
-        Ok(())
     }
 
     /// What somebody waits for may be there.
@@ -367,32 +319,31 @@ impl Observer {
         }
     }
 
-    /// The leader's history parts from this one: what it does not have never counted.
-    async fn cut(&self, epoch: i32, end_offset: i64) -> Result<(), ObserveError> {
-        let offset = match self.log.end_offset_for_epoch(epoch) {
-            Some((known, own)) if known != epoch => own,
-            Some((_, own)) => own.min(end_offset),
-            None => end_offset,
-        };
-        {
-            let mut state = self.state.borrow_mut();
-            if offset < state.taken {
-                return Err(ObserveError::TakenBack { offset, taken: state.taken });
-            }
-            while state.pending.back().is_some_and(|(at, _)| *at >= offset) {
-                state.pending.pop_back();
-            }
-        }
-        tracing::info!(offset, "the metadata log is cut to what the controllers have");
-        self.log.truncate(offset).await?;
-        Ok(())
-    }
-
     /// Leaves the log's files as Kafka would.
     pub(crate) async fn close(&self) -> Result<(), ControllerError> {
         self.log.close().await?;
         Ok(())
     }
+}
+
+/// Whether the local log's content is at fault, not the disk.
+fn is_damage(error: &ControllerError) -> bool {
+    matches!(
+        error,
+        ControllerError::Hole { .. }
+            | ControllerError::Torn { .. }
+            | ControllerError::Record { .. }
+            | ControllerError::Log(Error::Corrupt { .. } | Error::OutOfRange { .. })
+    )
+}
+
+/// Renames the local log, which is then fetched again. It is kept because it may be all that is left of the
+/// metadata: of a single node that was started as a member by mistake, or of controllers that lost theirs.
+async fn set_aside(disk: &dyn Disk, cause: &str) -> Result<(), Error> {
+    let id = Uuid::from_u64_pair(host().random(), host().random());
+    let kept_as = folder_name_aside(METADATA_NAME, 0, FolderState::Stray, id);
+    tracing::warn!(cause, kept_as, "the local metadata log is unusable; fetching it from the controllers");
+    folder::rename(disk, METADATA_LOG, &kept_as).await
 }
 
 impl State {
@@ -404,6 +355,7 @@ impl State {
         if !self.has_news() {
             return None;
         }
+        self.is_in_use = true;
         if let Some(image) = self.snapshot.take() {
             return Some(News::Everything(image, self.taken));
         }
@@ -424,10 +376,36 @@ enum ObserveError {
     Record(#[from] ControllerError),
     #[error("a batch of the metadata: {0}")]
     Batch(String),
-    #[error("the controllers are of another cluster than {0}")]
+    #[error("the controllers belong to another cluster than {0}; format the data directories with theirs")]
     OtherCluster(String),
-    #[error("the controllers have no more than up to offset {offset}, and {taken} were applied")]
-    TakenBack { offset: i64, taken: i64 },
+    #[error("controller {address} responded with {}{}", .code.name(), advice(*.code))]
+    Refused { address: Address, code: ErrorCode },
+    #[error("the local metadata log differs from the controllers' ({0}); a start fetches it again")]
+    Diverged(String),
+    #[error("the metadata log cannot be written, and no more fits in memory; free space on its disk")]
+    BacklogFull,
     #[error("the snapshot: {0}")]
     Snapshot(String),
+}
+
+/// What to do about a controller's error code, to be appended to its name.
+pub(crate) fn advice(code: ErrorCode) -> &'static str {
+    match code {
+        ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
+            ": grant this broker's principal CLUSTER_ACTION on the cluster"
+        }
+        ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::NOT_CONTROLLER => {
+            ": it is not the active controller; check that a majority of the controllers is running"
+        }
+        ErrorCode::UNKNOWN_LEADER_EPOCH => {
+            ": if the controllers were restored from a backup, restart this broker"
+        }
+        ErrorCode::DUPLICATE_BROKER_REGISTRATION => {
+            ": another process has this node.id, or the session of this broker's last run has not expired yet"
+        }
+        ErrorCode::STALE_BROKER_EPOCH | ErrorCode::BROKER_ID_NOT_REGISTERED => {
+            ": this broker was unregistered, or another process took its node.id; restart it"
+        }
+        _ => "",
+    }
 }

@@ -218,7 +218,7 @@ async fn follows(log: &Rc<Log>, SnapshotId { epoch, offset }: SnapshotId) -> Res
     Ok(offset <= log.end_offset() && last >= epoch)
 }
 
-pub(super) async fn remove_segments(disk: &dyn Disk) -> Result<(), Error> {
+async fn remove_segments(disk: &dyn Disk) -> Result<(), Error> {
     let failed = |error| Error::io(METADATA_LOG, error);
     let entries = match disk.list(METADATA_LOG).await {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),

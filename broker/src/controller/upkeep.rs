@@ -129,12 +129,17 @@ impl Upkeep {
 
     async fn tend(&self, settled: impl AsyncFn() -> i64) -> Result<(), ControllerError> {
         if self.is_due() {
-            let new_bytes = self.new_bytes.get();
-            let id = self.take_snapshot(settled().await).await?;
-            self.last.set(Some(id));
-            self.new_bytes.set(self.new_bytes.get() - new_bytes);
-            self.since_ns.set(host().now_ns());
-            self.looked_ns.set(None);
+            let (last, new_bytes, offset) = (self.last.get(), self.new_bytes.get(), settled().await);
+            if last.is_none_or(|last| last.offset < offset) {
+                let id = self.take_snapshot(offset).await?;
+                // A newer one may have been fetched meanwhile.
+                if self.last.get() == last {
+                    self.last.set(Some(id));
+                    self.new_bytes.set(self.new_bytes.get() - new_bytes);
+                    self.since_ns.set(host().now_ns());
+                    self.looked_ns.set(None);
+                }
+            }
         }
         let now_ns = host().now_ns();
         let looked_ns = self.looked_ns.get();

@@ -150,6 +150,9 @@ impl Partition {
             return Ok(());
         }
         let records = found.records.unwrap_or_default();
+        if !records.is_empty() {
+            self.home().note_fetched(&self.dir);
+        }
         let mut appended = append_fetched(&log, records, asked.leader_epoch, host().wall_ms());
         if let Err(TakeError::Append(AppendError::NotNext { base_offset, end_offset })) = appended {
             if log.start_offset() < end_offset {

@@ -1,7 +1,7 @@
 //! What the partitions of one core and data directory share.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::rc::Rc;
 
@@ -20,12 +20,16 @@ use storage::disk::{Disk, LocalFuture};
 use storage::log::{Durability, LogDir};
 
 use crate::config::{self, Config};
+use crate::log_limit::LogLimit;
 use crate::metrics::Metrics;
 use crate::partition::Partition;
 use crate::partition::noted::Noted;
 
 /// Between two lines about the same shortage.
 const TELL_EVERY_NS: u64 = 10_000_000_000;
+
+/// A disk that is full for a shorter time is not worth an election.
+const FULL_GRACE_NS: u64 = 1_000_000_000;
 
 /// An empty file, there for a moment.
 const TRIAL: &str = ".millstream_trial";
@@ -79,10 +83,18 @@ pub(crate) struct Home {
     pub(crate) was_in_order: Cell<bool>,
     /// Some log was read to find its end. Not to be done again if the broker is killed again at once.
     pub(crate) recovered: Cell<bool>,
+    /// About catalogues that cannot be written.
+    pub(crate) catalogue_lines: LogLimit,
     /// Of the next catalogue file.
     pub(crate) sequence: Cell<u64>,
     /// Free space is under the reserve: appends are refused, everything else goes on.
     pub(crate) is_full: Rc<Cell<bool>>,
+    /// Since when there is too little space to lead partitions.
+    pub(crate) full_since_ns: Cell<Option<u64>>,
+    /// Followed partitions for which records have arrived since then.
+    pub(crate) refused: RefCell<BTreeSet<(Uuid, i32)>>,
+    /// Partitions of which commit logs may still hold records of a discarded replica.
+    pub(crate) discarded: RefCell<BTreeSet<(Uuid, i32)>>,
     /// This core found that nothing can be written here.
     pub(crate) has_failed: Cell<bool>,
     /// Every core knows: nobody is served from here before the next start.
@@ -126,8 +138,12 @@ impl Home {
             changed: Cell::new(false),
             was_in_order: Cell::new(false),
             recovered: Cell::new(false),
+            catalogue_lines: LogLimit::default(),
             sequence: Cell::new(0),
             is_full: Rc::default(),
+            full_since_ns: Cell::new(None),
+            refused: RefCell::default(),
+            discarded: RefCell::default(),
             has_failed: Cell::new(false),
             is_offline: Cell::new(false),
             commit_log: RefCell::default(),
@@ -153,6 +169,18 @@ impl Home {
             self.told_of_shortage_ns.set(Some(now_ns));
         }
         is_due
+    }
+
+    /// Whether the disk has been full for long enough to leave its partitions to other replicas.
+    pub(crate) fn stays_full(&self) -> bool {
+        self.full_since_ns.get().is_some_and(|since_ns| host().now_ns() - since_ns >= FULL_GRACE_NS)
+    }
+
+    /// A leader has sent records for a log in this directory.
+    pub(crate) fn note_fetched(&self, dir: &LogDir) {
+        if self.stays_full() {
+            self.refused.borrow_mut().insert((dir.topic_id, dir.partition));
+        }
     }
 
     /// Whether the directory fails, and not one of its files alone. Asked when one did.
@@ -185,5 +213,12 @@ impl Home {
             known.remove(&folder);
             self.changed.set(true);
         }
+    }
+
+    /// As [`Self::forget`], of a replica that may come back, empty: the next log of it inherits nothing.
+    pub(crate) fn discard(&self, dir: &LogDir) {
+        self.forget(dir);
+        self.left.borrow_mut().remove(&(dir.topic_id, dir.partition));
+        self.discarded.borrow_mut().insert((dir.topic_id, dir.partition));
     }
 }

@@ -4,6 +4,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use cluster::data_dirs::member::is_suspended;
 use cluster::metadata::{Image, Partition as Registered};
 use cluster::replication::{Fetched, Leadership, Limits, Proposal, Verdict};
 use protocol::error_code::ErrorCode;
@@ -295,7 +296,9 @@ impl Partition {
         let now = match &*replica.role.borrow() {
             Role::Leader(Some(leadership)) => {
                 let (limits, now_ms) = (self.limits_of(&replica), now_ms());
-                leadership.high_watermark(before, end, limits, now_ms, replica.may_join())
+                let may_join = replica.may_join();
+                let is_awaited = |id, epoch| may_join(id, epoch) && !self.is_suspended_on(&replica, id);
+                leadership.high_watermark(before, end, limits, now_ms, is_awaited)
             }
             Role::Leader(None) => before,
             Role::Follower { leaders } => (*leaders).min(end).max(before),
@@ -349,10 +352,21 @@ impl Partition {
             if !leadership.fetched(fetched, log.durable_offset(), now_ms()) {
                 return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
             }
-            leadership.expand(fetched.replica_id, replica.high_watermark.get(), replica.may_join())
+            // One whose disk is full joins only if it has nothing left to write.
+            let (may_join, has_all) = (replica.may_join(), fetched.offset >= log.durable_offset());
+            let may_join =
+                |id, epoch| may_join(id, epoch) && (has_all || !self.is_suspended_on(&replica, id));
+            leadership.expand(fetched.replica_id, replica.high_watermark.get(), may_join)
         };
         self.advance();
         Ok(proposal)
+    }
+
+    /// Whether a broker has reported that the disk with its replica is full.
+    fn is_suspended_on(&self, replica: &Replica, broker_id: i32) -> bool {
+        let image = replica.image.borrow();
+        let registered = || image.topics.by_id(self.dir.topic_id)?.partition(self.index);
+        registered().is_some_and(|registered| is_suspended(&image, registered, broker_id))
     }
 
     /// Whether a replica in sync has what a consumer would read next.

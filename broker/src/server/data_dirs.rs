@@ -2,19 +2,19 @@
 //! Runs before the cores, hence with plain blocking files. What was found is judged by `cluster::data_dirs`.
 #![allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use cluster::data_dirs::{DataDir, Folder, MetadataLog, Owner, metadata_log};
+use cluster::data_dirs::{DataDir, Folder, MetadataLog, Owner, member, metadata_log};
 use protocol::ids::Uuid;
 use storage::catalogue;
 use storage::checkpoint::{
     MetaProperties, parse_meta_properties, parse_partition_metadata, print_meta_properties,
 };
-use storage::data_dir::{FolderState, folder_name, parse_folder_name};
+use storage::data_dir::{FolderState, folder_name, folder_name_aside, parse_folder_name};
 use storage::format::{
     ASIDE, HIGH_WATERMARKS, LOG_STARTS, META_PROPERTIES, METADATA_LOG, PARTITION_METADATA, RECOVERY_POINTS,
 };
@@ -22,6 +22,7 @@ use storage::format::{
 use super::ServerError;
 use super::dir_lock::{DirLock, LockError, owner_hint};
 use crate::config::Config;
+use crate::controller::METADATA_NAME;
 use crate::partition::home::Place;
 
 /// The directories as they were found, locked while this lives.
@@ -90,7 +91,11 @@ pub(crate) fn prepare(config: &Config) -> Result<DataDirs, ServerError> {
         opened.iter_mut().for_each(read_owners);
     }
     let mut found: Vec<DataDir> = opened.into_iter().map(|dir| dir.found).collect();
-    let metadata_log = match metadata_log(&found, configured).map_err(ServerError::DataDir)? {
+    if config.membership.is_some() {
+        set_rival_logs_aside(&mut found)?;
+    }
+    let located = find_metadata_log(config, &found, log_dirs, configured);
+    let metadata_log = match located.map_err(ServerError::DataDir)? {
         MetadataLog::Found(at) => at,
         MetadataLog::New(at) => {
             for dir in found.iter_mut().filter(|dir| dir.id.is_none()) {
@@ -101,6 +106,35 @@ pub(crate) fn prepare(config: &Config) -> Result<DataDirs, ServerError> {
         }
     };
     Ok(DataDirs { cluster_id, found, log_dirs, metadata_log, _locks: locks })
+}
+
+pub(super) fn find_metadata_log(
+    config: &Config,
+    dirs: &[DataDir],
+    log_dirs: usize,
+    configured: Option<usize>,
+) -> Result<MetadataLog, String> {
+    match config.membership {
+        Some(_) => member::metadata_log(dirs, log_dirs, configured),
+        None => metadata_log(dirs, configured),
+    }
+}
+
+/// A member has two metadata logs when a disk returns after its log was fetched onto another one. Neither tells
+/// reliably who ran last, so it is fetched once more.
+fn set_rival_logs_aside(dirs: &mut [DataDir]) -> Result<(), ServerError> {
+    let ids: BTreeSet<Uuid> =
+        dirs.iter().filter(|dir| dir.has_metadata_log).filter_map(|dir| dir.id).collect();
+    for dir in dirs.iter_mut().filter(|dir| ids.len() > 1 && dir.has_metadata_log) {
+        let path = Path::new(&dir.path);
+        let kept_as = path.join(folder_name_aside(METADATA_NAME, 0, FolderState::Stray, random_id()?));
+        let renamed =
+            fs::rename(path.join(METADATA_LOG), &kept_as).and_then(|()| File::open(path)?.sync_all());
+        renamed.map_err(|error| trouble(path, "cannot rename the metadata log in", &error))?;
+        tracing::warn!(kept_as = %kept_as.display(), "found more than one metadata log; fetching it again");
+        dir.has_metadata_log = false;
+    }
+    Ok(())
 }
 
 /// Why a directory is of no use.
@@ -227,6 +261,12 @@ fn cluster_id(config: &Config, opened: &[Opened]) -> Result<String, ServerError>
         }
         (Some(known), _) => Ok(known.cluster_id.clone()),
         (None, Some(wanted)) => Ok(wanted.clone()),
+        (None, None) if config.membership.is_some() => Err(ServerError::DataDir(format!(
+            "no data directory is formatted, so the cluster to join is unknown. If the disk is not mounted, mount it; \
+             else run: millstream format {} --cluster-id ID --node-id {}",
+            opened.iter().map(|dir| &*dir.found.path).collect::<Vec<_>>().join(" "),
+            config.node_id
+        ))),
         (None, None) => Ok(random_id()?.to_string()),
     }
 }

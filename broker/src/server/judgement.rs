@@ -35,6 +35,17 @@ pub(super) async fn judge(
         let owner = owner(&shard.homes[at], &dirs[at], folder).await;
         dirs[at].folders[folder].owner = owner;
     }
+    if shard.config.membership.is_some() {
+        let judged = data_dirs::member::judge(dirs, image, node_id).map_err(ServerError::DataDir)?;
+        if judged.offline > 0 {
+            tracing::warn!(
+                replicas = judged.offline,
+                missing = ?judged.missing.iter().map(ToString::to_string).collect::<Vec<_>>(),
+                "data directories are missing; each of their replicas is copied again once another broker leads it"
+            );
+        }
+        return Ok(judged);
+    }
     let judged = data_dirs::judge(dirs, image, node_id).map_err(ServerError::DataDir)?;
     if !judged.missing.is_empty() {
         let missing: Vec<String> = judged.missing.iter().map(ToString::to_string).collect();

@@ -1,78 +1,151 @@
 //! A start as a member of a cluster: as that of a single node, with other nodes' decisions in the place of its own.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::future::ready;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use cluster::data_dirs::member::superseded;
+use cluster::data_dirs::reassigned::void_replicas;
+use cluster::data_dirs::{Assignment, DataDir, Judgement};
 use protocol::ids::Uuid;
 use reactor::host;
 use storage::catalogue;
 use storage::disk::{Class, Disk, LocalFuture};
 
+use super::strays::{self, Obsolete};
 use super::{
     Listening, ServerError, Start, accept, bind, clear_leftovers, end_with, forget_noted, judgement,
-    last_stops, prepare_logs,
+    last_stops, prepare_logs, start_chores,
 };
-use crate::controller::observer::Observer;
-use crate::controller::{ControllerError, Epochs, Node};
+use crate::config::membership::Membership;
+use crate::controller::observer::{CatchUpError, Observer};
+use crate::controller::{ControllerError, Decided, Epochs, Node, removed_topics};
 use crate::shard::Shard;
 use crate::shard::catalogues::LastStop;
 use crate::shard::member::Member;
 
 /// Core 0: ports, the cluster's metadata, and when this broker may serve, clients.
 pub(super) async fn join(shard: &Rc<Shard>, start: &Start) -> Result<Vec<Listening>, ServerError> {
-    let metadata = |error: ControllerError| ServerError::Metadata(error.to_string());
-    let storage = |error: storage::Error| ServerError::Metadata(error.to_string());
     let rules = shard.config.membership.clone().expect("asked of members only");
+    let timeout = Duration::from_millis(rules.registration_timeout_ms);
     let listening = bind(shard).await?;
     let ports: Vec<u16> = listening.iter().map(|it| it.addresses[0].port()).collect();
     let mut dirs = std::mem::take(&mut *start.dirs.lock().expect("nobody else had it"));
-    let (metadata_home, found) = (&shard.homes[start.metadata_log], &dirs[start.metadata_log]);
-    let metadata_dir = found.id.unwrap_or(found.fresh_id);
-    let mut node = Node::of(&shard.config, &ports, &start.cluster_id, metadata_dir);
-    let observer =
-        Observer::open(metadata_home, &node, rules.controllers.clone(), start.keys.to_controllers.clone())
-            .await
-            .map_err(metadata)?;
+    let found = &dirs[start.metadata_log];
+    let mut node = Node::of(&shard.config, &ports, &start.cluster_id, found.id.unwrap_or(found.fresh_id));
+    let (observer, replayed) = fetch_metadata(shard, start, &node, &rules).await?;
     end_with(observer.failed());
-    observer.begin();
-    tracing::info!(controllers = ?rules.controllers.len(), "waits for the cluster's metadata");
-    let replayed = shard.catch_up(&observer).await;
-    let removed = replayed.removed_topics();
-    shard.publish_replayed(replayed).await;
-    let log_dirs = shard.homes.iter().filter(|home| home.place.is_log_dir).count();
+    let judged = judge(shard, start, &mut dirs).await?;
+    node.directory_ids = judged.ids;
+    let stops = last_stops(shard).await.map_err(storage)?;
+    let member = Member::new(shard.config.node_id, rules, observer.clone());
+    let incarnation = Uuid::from_u64_pair(host().random(), host().random());
+    let introduction = node.introduction(incarnation, previous_epoch(&stops));
+    let broker_epoch = member.register(introduction).await.map_err(membership)?;
+    // Order: no replica is discarded before the metadata shows this registration. That proves it to be current, and
+    // the last run can no longer join an ISR.
+    let (newer, next_offset) =
+        shard.catch_up(&observer, broker_epoch + 1, timeout).await.map_err(membership)?;
+    let obsolete = obsolete(shard, [replayed, newer], observer.has_gap());
+    load_logs(shard, stops, observer.epochs(), &obsolete).await?;
+    observer.note_applied(next_offset);
+    shard.take_membership(member.clone());
+    host().spawn(Class::Append, Box::pin(shard.clone().follow_metadata(member.clone())));
+    serve(shard, start, &member, judged.assignments).await?;
+    Ok(listening)
+}
+
+fn storage(error: storage::Error) -> ServerError {
+    ServerError::DataDir(error.to_string())
+}
+
+fn membership(error: impl std::fmt::Display) -> ServerError {
+    ServerError::Membership(error.to_string())
+}
+
+/// Opens the local metadata log and brings it up to date. One that differs from the controllers' is replaced.
+async fn fetch_metadata(
+    shard: &Rc<Shard>,
+    start: &Start,
+    node: &Node,
+    rules: &Membership,
+) -> Result<(Rc<Observer>, Decided), ServerError> {
+    let metadata = |error: ControllerError| ServerError::Metadata(error.to_string());
+    let (home, timeout) =
+        (&shard.homes[start.metadata_log], Duration::from_millis(rules.registration_timeout_ms));
+    (start.ballast)(&home.place.path);
+    let mut is_replaced = false;
+    loop {
+        let opened = Observer::open(home, node, &rules.controllers, &start.keys.to_controllers).await;
+        let observer = opened.map_err(metadata)?;
+        // Order: before the first fetch, after which `quorum-state` says that Millstream ran last.
+        if !observer.is_ours() {
+            forget_catalogues(shard).await.map_err(storage)?;
+        }
+        observer.begin();
+        tracing::info!(controllers = ?rules.controllers.len(), "waits for the cluster's metadata");
+        match shard.catch_up(&observer, 0, timeout).await {
+            Ok((replayed, _)) => return Ok((observer, replayed)),
+            Err(CatchUpError::Diverged(why)) if !std::mem::replace(&mut is_replaced, true) => {
+                observer.discard(&why).await.map_err(metadata)?;
+            }
+            Err(error) => return Err(membership(error)),
+        }
+    }
+}
+
+/// Finds out where each replica is stored, and tells every core.
+async fn judge(shard: &Rc<Shard>, start: &Start, dirs: &mut [DataDir]) -> Result<Judgement, ServerError> {
+    let log_dirs = start.places.iter().filter(|place| place.is_log_dir).count();
     let image = shard.image.borrow().clone();
     tracing::info!(topics = image.topics.len(), "metadata is read");
     let judged = judgement::judge(shard, &mut dirs[..log_dirs], &image).await?;
-    drop(image);
-    judgement::settle(shard, &dirs, &judged).await.map_err(storage)?;
-    node.directory_ids = judged.ids;
-    let stops = last_stops(shard).await.map_err(storage)?;
-    let previous_epoch = previous_epoch(&stops);
-    if !observer.is_ours() {
-        forget_catalogues(shard).await.map_err(storage)?;
-    }
-    let epochs = Epochs::of_member(observer.is_ours());
+    // Order: before the registration, after which nothing tells that their disk was absent.
+    let superseded = superseded(&dirs[..log_dirs], &image, shard.config.node_id);
+    strays::set_superseded_aside(shard, dirs, superseded).await.map_err(storage)?;
+    judgement::settle(shard, dirs, &judged).await.map_err(storage)?;
+    Ok(judged)
+}
+
+fn obsolete(shard: &Shard, history: [Decided; 2], has_gap: bool) -> Obsolete {
+    let records = || history.iter().flat_map(|it| it.records.iter().map(|(_, record)| record));
+    let replicas = void_replicas(records(), has_gap, &shard.image.borrow(), shard.config.node_id);
+    Obsolete { topics: removed_topics(records()), replicas: Arc::new(replicas) }
+}
+
+async fn load_logs(
+    shard: &Rc<Shard>,
+    stops: Vec<LastStop>,
+    epochs: Epochs,
+    obsolete: &Obsolete,
+) -> Result<(), ServerError> {
+    strays::set_aside(shard, obsolete).await.map_err(storage)?;
     prepare_logs(shard, stops, epochs).await.map_err(storage)?;
-    forget_noted(shard, removed.keys().cloned().collect::<HashSet<_>>()).await;
-    clear_leftovers(shard, &removed).await?;
-    let member = Member::new(shard.config.node_id, rules, observer.clone());
-    let incarnation = Uuid::from_u64_pair(host().random(), host().random());
-    member.register(node.introduction(incarnation, previous_epoch)).await.map_err(metadata)?;
-    shard.take_membership(member.clone());
-    host().spawn(Class::Append, Box::pin(shard.clone().follow_metadata(observer)));
-    member.caught_up().await;
-    shard.assign_to_dirs(judged.assignments).await.map_err(metadata)?;
+    forget_noted(shard, obsolete.topics.keys().cloned().collect()).await;
+    strays::forget(shard, obsolete).await;
+    clear_leftovers(shard, &obsolete.topics).await
+}
+
+async fn serve(
+    shard: &Rc<Shard>,
+    start: &Start,
+    member: &Member,
+    assignments: Vec<Assignment>,
+) -> Result<(), ServerError> {
+    shard.assign_to_dirs(assignments).await.map_err(membership)?;
     shard
         .on_every_core(|shard| {
             shard.begin_replicas();
             Box::pin(ready(()))
         })
         .await;
+    start_chores(shard).await;
     shard.prepare_keys().await.map_err(|(listener, source)| ServerError::Keys { listener, source })?;
     // Order: who asks to be unfenced is given leaderships at once.
-    member.serve().await;
+    member.serve().await.map_err(membership)?;
     let open = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
         accept(shard);
         host().spawn(Class::Background, Box::pin(shard.clone().resume_moves()));
@@ -81,7 +154,7 @@ pub(super) async fn join(shard: &Rc<Shard>, start: &Start) -> Result<Vec<Listeni
     start.is_open.store(true, Ordering::Release);
     shard.on_every_core(open).await;
     shard.settle_left();
-    Ok(listening)
+    Ok(())
 }
 
 /// Kafka: a stop counts as clean if all directories say so, of the same registration.
@@ -93,7 +166,7 @@ fn previous_epoch(stops: &[LastStop]) -> i64 {
     }
 }
 
-/// Apache Kafka has run on these data since they were written.
+/// Apache Kafka may have run on these data since they were written.
 async fn forget_catalogues(shard: &Rc<Shard>) -> Result<(), storage::Error> {
     for home in &shard.homes {
         let disk: &dyn Disk = &*home.disk;
@@ -102,6 +175,7 @@ async fn forget_catalogues(shard: &Rc<Shard>) -> Result<(), storage::Error> {
                 disk.remove(&entry.name).await.map_err(|error| storage::Error::io(&entry.name, error))?;
             }
         }
+        disk.sync_dir("").await.map_err(|error| storage::Error::io("", error))?;
     }
     Ok(())
 }

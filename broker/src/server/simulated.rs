@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 
-use cluster::data_dirs::{DataDir, MetadataLog, Owner, metadata_log};
+use cluster::data_dirs::{DataDir, MetadataLog, Owner};
 use protocol::ids::Uuid;
 use storage::checkpoint::{
     MetaProperties, parse_meta_properties, parse_partition_metadata, print_meta_properties,
@@ -134,7 +134,8 @@ fn look_at(disk: &MemoryDisk, config: &Config, random: &mut Random) -> Result<(S
             folder.owner = owner(&folder_name(&folder.topic, folder.partition));
         }
     }
-    let is_new = matches!(metadata_log(std::slice::from_ref(&found), None)?, MetadataLog::New(_));
+    let located = data_dirs::find_metadata_log(config, std::slice::from_ref(&found), 1, None)?;
+    let is_new = matches!(located, MetadataLog::New(_));
     if is_new && found.id.is_none() {
         let (directory_id, node_id) = (Some(found.fresh_id), config.node_id);
         let properties = MetaProperties { cluster_id: cluster_id.clone(), node_id, directory_id };

@@ -3,8 +3,10 @@
 
 use std::rc::Rc;
 
+use cluster::data_dirs::member::suspended;
 use cluster::metadata::topics::directory;
 use protocol::ids::Uuid;
+use reactor::host;
 use storage::Error;
 use storage::catalogue::{self, Frame, Header, Seal};
 use storage::checkpoint::{
@@ -144,6 +146,10 @@ impl Shard {
                 if let Some(lies_in) = self.keeps(home, &entry) {
                     lies_in.changed.set(lies_in.changed.get() || !Rc::ptr_eq(&lies_in, home));
                     lies_in.know(entry);
+                } else if self.config.membership.is_some() {
+                    // The replica may come back to this directory, and must not find the entry.
+                    let id = PartitionId { topic: Uuid(entry.topic_id), index: entry.partition };
+                    home.changed.set(home.changed.get() || self.owner(id) == self.core);
                 }
             }
             if is_first {
@@ -165,7 +171,8 @@ impl Shard {
         let lies_in = self.home_of(id, registered)?;
         let said = registered.directory_of(self.config.node_id)?;
         let belongs = if directory::is_reserved(said) { lies_in.directory_id.get() } else { said };
-        (belongs == noted_in.directory_id.get()).then_some(lies_in)
+        let id = noted_in.directory_id.get();
+        (belongs == id || belongs == suspended(id)).then_some(lies_in)
     }
 
     /// Removes the files of cores that there no longer are, once all others are written.
@@ -192,12 +199,24 @@ impl Shard {
             if let Err(error) = self.write_catalogue(home, None).await
                 && !home.fails().await
             {
-                tracing::warn!(%error, "catalogue cannot be written");
+                home.changed.set(true);
+                if home.catalogue_lines.admit(host().now_ns()).is_some() {
+                    tracing::warn!(%error, "catalogue cannot be written");
+                }
             }
             drop(turn);
             self.follow_log_starts(home).await;
         }
         self.checkpoints.set(self.checkpoints.get() + 1);
+    }
+
+    /// [`Self::checkpoint`] on every core.
+    pub(crate) async fn checkpoint_all(self: &Rc<Self>) {
+        let writing = self.on_every_core(|shard| {
+            let shard = shard.clone();
+            Box::pin(async move { shard.checkpoint().await })
+        });
+        writing.await;
     }
 
     /// Takes new entries of the open logs of a directory; false if nothing changed.

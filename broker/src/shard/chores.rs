@@ -12,6 +12,8 @@ use crate::metrics::groups::GroupMetrics;
 use crate::metrics::{Snapshot, Value};
 
 const SPACE_EVERY: Duration = Duration::from_millis(500);
+/// With less free space writes fail, however small the reserve is.
+const LEAD_BYTES_MIN: u64 = 1 << 20;
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(5);
 /// How soon after a recovery, so that what was read then is not read at the next start too.
 const RECOVERED_EVERY: Duration = Duration::from_millis(200);
@@ -32,7 +34,7 @@ const KEYS_EVERY: Duration = Duration::from_secs(5);
 const NEWCOMERS_EVERY: Duration = Duration::from_millis(500);
 const QUOTAS_EVERY: Duration = Duration::from_secs(10);
 
-/// Starts them; they end with the shard.
+/// Starts them; they end with the shard. Some open logs, so catalogues and commit logs are read first.
 pub(crate) async fn start(shard: &Rc<Shard>) {
     watch_space(shard).await;
     every(shard, SPACE_EVERY, |shard| Box::pin(async move { watch_space(&shard).await }));
@@ -63,6 +65,7 @@ pub(crate) async fn start(shard: &Rc<Shard>) {
     }
     if shard.config.membership.is_some() {
         every(shard, ISR_EVERY, |shard| Box::pin(async move { shard.shrink_isrs() }));
+        every(shard, SPACE_EVERY, |shard| Box::pin(async move { shard.review_full_disks() }));
         if shard.core == 0 {
             let interval = shard.config.replication.checkpoint_interval;
             every(shard, interval, |shard| Box::pin(async move { shard.save_high_watermarks().await }));
@@ -111,6 +114,8 @@ async fn watch_space(shard: &Shard) {
             Ok(space) => {
                 // Some filesystems do not tell: without any size it is unknown, not full.
                 let is_full = space.total_bytes > 0 && space.free_bytes < shard.config.reserve_bytes;
+                let is_short = is_full || (space.total_bytes > 0 && space.free_bytes < LEAD_BYTES_MIN);
+                home.full_since_ns.set(is_short.then(|| home.full_since_ns.get().unwrap_or(host().now_ns())));
                 if home.is_full.replace(is_full) != is_full {
                     tracing::warn!(
                         free_bytes = space.free_bytes,

@@ -5,7 +5,6 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::metadata::MetadataRecord;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::{
@@ -16,18 +15,22 @@ use storage::disk::Class;
 
 use super::Shard;
 use crate::config::membership::Membership;
+use crate::controller::ControllerError;
 use crate::controller::active::ControllerChannel;
-use crate::controller::observer::{News, Observer};
-use crate::controller::{ControllerError, Decided};
+use crate::controller::observer::{Observer, advice};
+use crate::log_limit::FailureStreak;
 use crate::promise::{Promise, promise};
 
 pub(crate) mod alter_partition;
 mod decide;
 pub(crate) mod forward;
+mod heartbeats;
+mod metadata;
 mod requests;
 
 use alter_partition::Proposals;
 use forward::Forwarder;
+use heartbeats::Health;
 use requests::RequestQueue;
 
 pub(crate) struct Member {
@@ -39,6 +42,7 @@ pub(crate) struct Member {
     wish: Cell<Wish>,
     /// What the last one was answered.
     heard: RefCell<BrokerHeartbeatResponse>,
+    health: Health,
     /// Directories that failed.
     offline_dirs: RefCell<Vec<Uuid>>,
     /// Ends the pause before the next heartbeat.
@@ -62,8 +66,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Kafka: until a broker that starts has caught up, and while one waits to be let go.
 const HASTE: Duration = Duration::from_millis(10);
 const RETRY: Duration = Duration::from_millis(100);
-/// An id whose last owner's session has not run out yet.
-const TAKEN_RETRY: Duration = Duration::from_millis(500);
+/// After a failure that does not pass with an election.
+const SLOW_RETRY: Duration = Duration::from_millis(500);
 
 impl Member {
     pub(crate) fn new(node_id: i32, rules: Membership, observer: Rc<Observer>) -> Rc<Self> {
@@ -74,6 +78,7 @@ impl Member {
             broker_epoch: Cell::new(-1),
             wish: Cell::new(Wish::Fenced),
             heard: RefCell::new(BrokerHeartbeatResponse { is_fenced: true, ..Default::default() }),
+            health: Health::default(),
             offline_dirs: RefCell::default(),
             pause: RefCell::default(),
             asking: RequestQueue::new(channel()),
@@ -83,74 +88,114 @@ impl Member {
         })
     }
 
-    /// Introduces this broker, and begins to say that it lives.
+    /// Registers this broker, and begins to send heartbeats. Returns its broker epoch.
     pub(crate) async fn register(
         self: &Rc<Self>,
         request: BrokerRegistrationRequest,
-    ) -> Result<(), ControllerError> {
-        let deadline_ns = host().now_ns() + self.rules.registration_timeout_ms * 1_000_000;
+    ) -> Result<i64, ControllerError> {
         let mut channel = ControllerChannel::new(self.observer.active().clone(), self.node_id.to_string());
-        let mut told = false;
+        let (began_ns, failures) = (host().now_ns(), FailureStreak::default());
+        let mut has_logged = false;
         let broker_epoch = loop {
             let answered: Result<BrokerRegistrationResponse, _> = channel.ask(&request, PATIENCE).await;
-            let (error, why) = match answered {
+            let (error, cause) = match answered {
                 Ok(answer) if answer.error_code == 0 => break answer.broker_epoch,
-                Ok(answer) => (ErrorCode(answer.error_code), ErrorCode(answer.error_code).name().to_owned()),
+                Ok(answer) => (ErrorCode(answer.error_code), refusal(answer.error_code)),
                 Err(error) => (ErrorCode::NOT_CONTROLLER, error.to_string()),
             };
-            let passes =
-                matches!(error, ErrorCode::NOT_CONTROLLER | ErrorCode::DUPLICATE_BROKER_REGISTRATION);
-            if !passes || host().now_ns() >= deadline_ns {
-                return Err(ControllerError::Registration(why));
-            }
-            if !std::mem::replace(&mut told, true) {
-                tracing::info!(why, "not registered yet; trying again");
-            }
             let is_taken = error == ErrorCode::DUPLICATE_BROKER_REGISTRATION;
-            host().sleep(if is_taken { TAKEN_RETRY } else { RETRY }).await;
+            if !is_taken && !matches!(error, ErrorCode::NOT_CONTROLLER | ErrorCode::REQUEST_TIMED_OUT) {
+                return Err(ControllerError::Registration(cause));
+            }
+            let waited_ms = (host().now_ns() - began_ns) / 1_000_000;
+            if waited_ms >= self.rules.registration_timeout_ms {
+                return Err(self.timed_out(&cause));
+            }
+            if !std::mem::replace(&mut has_logged, true) {
+                tracing::info!(why = cause, "not registered yet; trying again");
+            }
+            // After a crash the last run's session has to expire first.
+            let is_routine = is_taken && waited_ms < self.rules.session_timeout_ms;
+            if !is_routine && failures.failed(host().now_ns()).is_some() {
+                tracing::warn!(cause, waited_ms, "failed to register with the controller; retrying");
+            }
+            host().sleep(if is_taken || failures.is_lasting() { SLOW_RETRY } else { RETRY }).await;
         };
         self.broker_epoch.set(broker_epoch);
         tracing::info!(broker_epoch, "registered with the cluster");
         host().spawn(Class::Append, Box::pin(self.clone().live()));
-        Ok(())
+        Ok(broker_epoch)
+    }
+
+    fn timed_out(&self, cause: &str) -> ControllerError {
+        let timeout_ms = self.rules.registration_timeout_ms;
+        ControllerError::Registration(format!(
+            "initial.broker.registration.timeout.ms ({timeout_ms} ms) has passed: {cause}"
+        ))
     }
 
     /// Says that this broker lives, until it is let go.
     async fn live(self: Rc<Self>) {
         let mut channel = ControllerChannel::new(self.observer.active().clone(), self.node_id.to_string());
+        let interval = Duration::from_millis(self.rules.heartbeat_interval_ms);
+        let (soon, mut pause) = (HASTE.max(interval / 20), Duration::ZERO);
         while !self.may_go() {
-            let wish = self.wish.get();
-            let request = BrokerHeartbeatRequest {
-                broker_id: self.node_id,
-                broker_epoch: self.broker_epoch.get(),
-                current_metadata_offset: self.observer.applied_offset(),
-                want_fence: wish == Wish::Fenced,
-                want_shut_down: wish == Wish::ShutDown,
-                offline_log_dirs: self.offline_dirs.borrow().clone(),
-                ..BrokerHeartbeatRequest::default()
-            };
+            let (wish, request) = (self.wish.get(), self.heartbeat());
             let answered: Result<BrokerHeartbeatResponse, _> = channel.ask(&request, PATIENCE).await;
-            let is_settled = match answered {
-                Ok(answer) if answer.error_code == 0 => {
-                    let is_settled = match wish {
-                        Wish::Fenced => answer.is_caught_up,
-                        Wish::Serving => !answer.is_fenced,
-                        Wish::ShutDown => false,
-                    };
-                    *self.heard.borrow_mut() = answer;
-                    is_settled
-                }
+            let accepted = answered.map_err(|error| error.to_string()).and_then(|answer| {
+                if answer.error_code == 0 { Ok(answer) } else { Err(refusal(answer.error_code)) }
+            });
+            pause = match accepted {
                 Ok(answer) => {
-                    tracing::debug!(error = ErrorCode(answer.error_code).name(), "a heartbeat is refused");
-                    false
+                    let is_delayed = wish == Wish::Serving && self.observer.delay().is_some();
+                    self.health.succeeded(
+                        request.current_metadata_offset,
+                        is_delayed,
+                        pause,
+                        host().now_ns(),
+                    );
+                    self.observer.metrics().membership.is_fenced.set(answer.is_fenced);
+                    let is_settled = wish != Wish::ShutDown && answer.is_fenced == request.want_fence;
+                    *self.heard.borrow_mut() = answer;
+                    if is_settled { interval } else { soon }
                 }
-                Err(error) => {
-                    tracing::debug!(%error, "a heartbeat is not heard");
-                    false
+                Err(cause) => {
+                    let is_lasting =
+                        self.health.failed(cause, &self.observer.metrics().membership, host().now_ns());
+                    if is_lasting { soon.max(interval / 4) } else { soon }
                 }
             };
-            let interval = Duration::from_millis(self.rules.heartbeat_interval_ms);
-            self.rest(if is_settled { interval } else { HASTE.max(interval / 20) }).await;
+            // The wish may have changed while the heartbeat was in flight.
+            if self.wish.get() == wish {
+                self.rest(pause).await;
+            }
+        }
+    }
+
+    fn heartbeat(&self) -> BrokerHeartbeatRequest {
+        let (wish, session_timeout) = (self.wish.get(), Duration::from_millis(self.rules.session_timeout_ms));
+        let want_fence = match wish {
+            Wish::Fenced => true,
+            Wish::Serving => {
+                self.health.wants_fence(self.observer.delay().as_deref(), session_timeout, host().now_ns())
+            }
+            Wish::ShutDown => false,
+        };
+        BrokerHeartbeatRequest {
+            broker_id: self.node_id,
+            broker_epoch: self.broker_epoch.get(),
+            current_metadata_offset: self.observer.applied_offset(),
+            want_fence,
+            want_shut_down: wish == Wish::ShutDown,
+            offline_log_dirs: self.offline_dirs.borrow().clone(),
+            ..BrokerHeartbeatRequest::default()
+        }
+    }
+
+    /// What the applied metadata says of this broker.
+    fn note_fenced(&self, is_fenced: bool) {
+        if self.wish.get() == Wish::Serving {
+            self.health.note_fenced(is_fenced, &self.observer.metrics().membership, host().now_ns());
         }
     }
 
@@ -168,20 +213,19 @@ impl Member {
         }
     }
 
-    /// Waits until this broker has applied its own registration.
-    pub(crate) async fn caught_up(&self) {
-        while !self.heard.borrow().is_caught_up {
-            host().sleep(HASTE).await;
-        }
-    }
-
     /// Asks to be given leaderships, and waits until it may have them.
-    pub(crate) async fn serve(&self) {
+    pub(crate) async fn serve(&self) -> Result<(), ControllerError> {
         self.wish.set(Wish::Serving);
         self.stir();
+        let deadline_ns = host().now_ns() + self.rules.registration_timeout_ms * 1_000_000;
         while self.heard.borrow().is_fenced || !self.heard.borrow().is_caught_up {
+            if host().now_ns() > deadline_ns {
+                let cause = self.health.failure().or_else(|| self.observer.delay());
+                return Err(self.timed_out(cause.as_deref().unwrap_or("the controller keeps it fenced")));
+            }
             host().sleep(HASTE).await;
         }
+        Ok(())
     }
 
     fn may_go(&self) -> bool {
@@ -217,48 +261,6 @@ impl Member {
 }
 
 impl Shard {
-    /// Takes all the metadata there is; from then on the cores follow it.
-    pub(crate) async fn catch_up(self: &Rc<Self>, observer: &Rc<Observer>) -> Decided {
-        let mut all: Vec<(i64, MetadataRecord)> = Vec::new();
-        loop {
-            let next_offset = match observer.next().await {
-                News::Everything(image, next_offset) => {
-                    all = image.records().map(|record| (next_offset - 1, record)).collect();
-                    next_offset
-                }
-                News::Records(records, next_offset) => {
-                    all.extend(records);
-                    next_offset
-                }
-            };
-            observer.note_applied(next_offset);
-            if !observer.has_more() {
-                return Decided { records: all.into(), kraft_version: observer.kraft_version() };
-            }
-        }
-    }
-
-    /// Applies what the controllers decide, for as long as the broker runs.
-    pub(crate) async fn follow_metadata(self: Rc<Self>, observer: Rc<Observer>) {
-        while !self.is_closing() {
-            let (records, next_offset) = match observer.next().await {
-                News::Records(records, next_offset) => (records, next_offset),
-                News::Everything(image, next_offset) => {
-                    let changes = self.image.borrow().changes_to(&image);
-                    (changes.into_iter().map(|record| (next_offset - 1, record)).collect(), next_offset)
-                }
-            };
-            // Order: a folder is out of the way before a later record wants another one under its name.
-            for records in
-                records.split_inclusive(|(_, record)| may_remove_replica(record, self.config.node_id))
-            {
-                let kraft_version = observer.kraft_version();
-                self.publish(Decided { records: records.into(), kraft_version }).await;
-            }
-            observer.note_applied(next_offset);
-        }
-    }
-
     /// This broker has registered.
     pub(crate) fn take_membership(self: &Rc<Self>, member: Rc<Member>) {
         *self.member.borrow_mut() = Some(member);
@@ -272,12 +274,6 @@ impl Shard {
     }
 }
 
-fn may_remove_replica(record: &MetadataRecord, node_id: i32) -> bool {
-    match record {
-        MetadataRecord::RemoveTopic(_) => true,
-        MetadataRecord::PartitionChange(it) => {
-            it.replicas.as_ref().is_some_and(|now| !now.contains(&node_id))
-        }
-        _ => false,
-    }
+fn refusal(error_code: i16) -> String {
+    format!("the controller responded with {}{}", ErrorCode(error_code).name(), advice(ErrorCode(error_code)))
 }

@@ -235,6 +235,14 @@ impl Shard {
         partition: &Rc<Partition>,
         directory: Uuid,
     ) -> Result<(), Error> {
+        let assigned = self.registered(id).and_then(|it| it.directory_of(self.config.node_id));
+        let in_repair = cluster::metadata::topics::directory::in_repair(partition.home().directory_id.get());
+        if partition.is_given_up.get() || assigned == Some(in_repair) {
+            // The assignment would make an incomplete replica electable.
+            return Err(Error::Fenced(
+                "the replica is being repaired; move it once it is in sync".to_owned(),
+            ));
+        }
         let assignment = Assignment { topic_id: id.topic, partition: id.index, directory };
         let request = AssignReplicasToDirsRequest {
             broker_id: self.config.node_id,

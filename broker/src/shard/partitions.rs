@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use cluster::controller::is_internal_topic;
+use cluster::data_dirs::member::denotes;
 use cluster::metadata::topics::directory;
 use cluster::metadata::{Image, NO_LEADER, Partition as Registered};
 use protocol::error_code::ErrorCode;
@@ -37,6 +38,12 @@ impl Shard {
     /// What the metadata says of a partition.
     pub(super) fn registered(&self, id: PartitionId) -> Option<Registered> {
         self.image.borrow().topics.by_id(id.topic)?.partition(id.index).cloned()
+    }
+
+    /// The name of a partition's log, if the image has its topic.
+    pub(crate) fn log_dir(&self, id: PartitionId) -> Option<LogDir> {
+        let topic = self.image.borrow().topics.by_id(id.topic)?.name.to_string();
+        Some(LogDir { topic, partition: id.index, topic_id: id.topic })
     }
 
     /// A produced or fetched partition, as the request calls its topic.
@@ -161,10 +168,7 @@ impl Shard {
                 let log_dirs = self.homes.iter().filter(|home| home.place.is_log_dir).count().max(1);
                 self.homes.get(id.index.unsigned_abs() as usize % log_dirs)
             }
-            _ => self.homes.iter().find(|home| {
-                let id = home.directory_id.get();
-                directory == id || directory == directory::in_repair(id)
-            }),
+            _ => self.homes.iter().find(|home| denotes(directory, home.directory_id.get())),
         };
         home.filter(|home| !home.is_offline.get()).cloned()
     }
@@ -177,17 +181,18 @@ impl Shard {
         };
         let ids = indexes.into_iter().map(|index| PartitionId { topic, index });
         let mine = ids.filter(|id| self.owner(*id) == self.core);
-        let taken = mine.filter_map(|id| {
-            let partition = self.partition(id);
-            self.partitions.borrow_mut().remove(&id);
-            self.follow_nobody(id);
-            let partition = partition.ok()?;
-            partition.forget();
-            Some(partition)
-        });
-        let taken = taken.collect();
+        let taken = mine.filter_map(|id| self.take_out_one(id)).collect();
         self.topic_settings.borrow_mut().remove(&topic);
         taken
+    }
+
+    /// None if its directory has failed or is gone.
+    pub(super) fn take_out_one(&self, id: PartitionId) -> Option<Rc<Partition>> {
+        let partition = self.partition(id);
+        self.partitions.borrow_mut().remove(&id);
+        self.follow_nobody(id);
+        self.forget_place(id);
+        partition.ok().inspect(|partition| partition.forget())
     }
 
     /// Deletes a partition that was taken out. Resolves when its folder is out of the way.

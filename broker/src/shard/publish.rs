@@ -73,6 +73,10 @@ impl Shard {
                 return Ok(());
             }
         }
+        // A member's image may not show them yet; it forgets each place when it does.
+        if self.config.membership.is_some() {
+            return Ok(());
+        }
         self.on_every_core(|shard| {
             shard.places.take();
             Box::pin(std::future::ready(()))
@@ -194,15 +198,14 @@ impl Shard {
     fn apply(self: &Rc<Self>, decided: &Decided) -> Vec<Promised<()>> {
         self.kraft_version.set(decided.kraft_version);
         let (mut gone, mut changed) = (Vec::new(), Changed::default());
-        let mut going = Vec::new();
         for (at, record) in decided.records.iter() {
+            gone.extend(self.take_out_reassigned(record));
             gone.extend(self.apply_one(record, *at));
-            going.extend(self.follow_record(record));
+            self.follow_record(record);
             changed.note(record);
         }
         self.follow(&changed);
-        going.extend(gone.into_iter().map(|partition| self.delete(partition)));
-        going
+        gone.into_iter().map(|partition| self.delete(partition)).collect()
     }
 
     /// The partitions that are no more.

@@ -1,21 +1,15 @@
 //! Which partitions this core leads and which it follows, as the metadata has it.
 
 use std::rc::Rc;
-use std::time::Duration;
 
-use cluster::data_dirs::Assignment;
 use cluster::groups::Groups;
-use cluster::metadata::topics::directory;
 use cluster::metadata::{MetadataRecord, NO_LEADER};
 use cluster::transactions::Transactions;
-use protocol::ids::Uuid;
-use reactor::host;
-use storage::disk::Class;
 
 use super::{PartitionId, Shard};
 use crate::config::groups::OFFSETS_TOPIC;
 use crate::config::transactions::TRANSACTIONS_TOPIC;
-use crate::promise::Promised;
+use crate::partition::Partition;
 
 /// How partitions stand that this broker has.
 #[derive(Clone, Copy, Debug, Default)]
@@ -26,27 +20,33 @@ pub(super) struct ReplicaCounts {
     pub(super) under_min_isr: usize,
 }
 
-/// What is created together is told together.
-const TOGETHER: Duration = Duration::from_millis(50);
-
 impl Shard {
     /// The logs are there: this core takes up what it leads and follows.
     pub(crate) fn begin_replicas(self: &Rc<Self>) {
         self.has_replicas.set(true);
-        let ids: Vec<PartitionId> = {
-            let image = self.image.borrow();
-            let ids = image.topics.iter().flat_map(|topic| {
-                topic.partitions().iter().map(|it| PartitionId { topic: topic.id, index: it.index })
-            });
-            ids.filter(|id| self.owner(*id) == self.core).collect()
-        };
-        for id in ids {
+        for id in self.own_replicas() {
             self.follow_partition(id);
         }
     }
 
-    /// What a record that was just applied means for a partition here. Some: a folder is on its way out.
-    pub(super) fn follow_record(self: &Rc<Self>, record: &MetadataRecord) -> Option<Promised<()>> {
+    /// This broker's replicas that belong to this core.
+    pub(super) fn own_replicas(&self) -> Vec<PartitionId> {
+        let image = self.image.borrow();
+        let ids = image.topics.iter().flat_map(|topic| {
+            let replicas = topic.partitions().iter().filter(|it| it.replicas.contains(&self.config.node_id));
+            replicas.map(|it| PartitionId { topic: topic.id, index: it.index })
+        });
+        ids.filter(|id| self.owner(*id) == self.core).collect()
+    }
+
+    pub(crate) fn has_replica(&self, id: PartitionId) -> bool {
+        let image = self.image.borrow();
+        let partition = image.topics.by_id(id.topic).and_then(|topic| topic.partition(id.index));
+        partition.is_some_and(|it| it.replicas.contains(&self.config.node_id))
+    }
+
+    /// What a record that was just applied means for a partition here.
+    pub(super) fn follow_record(self: &Rc<Self>, record: &MetadataRecord) {
         let id = match record {
             MetadataRecord::PartitionChange(it) => PartitionId { topic: it.topic_id, index: it.partition_id },
             MetadataRecord::Partition(it) if self.config.membership.is_some() => {
@@ -54,31 +54,33 @@ impl Shard {
             }
             // Kafka: a broker is fenced after it has left the replicas in sync, and until then it is waited for.
             MetadataRecord::BrokerRegistrationChange(_) if self.has_replicas.get() => {
-                self.shrink_isrs();
-                return None;
+                return self.shrink_isrs();
             }
-            _ => return None,
+            _ => return,
         };
         if self.owner(id) != self.core {
-            return None;
+            return;
         }
         if self.config.membership.is_some() {
-            return if self.has_replicas.get() { self.follow_partition(id) } else { None };
+            if self.has_replicas.get() {
+                self.follow_partition(id);
+            }
+            return;
         }
         // A partition that was asked for already has the epoch that the image says.
-        let partition = self.partitions.borrow().get(&id).cloned()?;
-        let image = self.image.borrow();
-        let registered = image.topics.by_id(id.topic)?.partition(id.index)?;
-        partition.leader_epoch.set(registered.leader_epoch);
-        None
+        let partition = self.partitions.borrow().get(&id).cloned();
+        if let Some((partition, registered)) = partition.zip(self.registered(id)) {
+            partition.leader_epoch.set(registered.leader_epoch);
+        }
     }
 
-    fn follow_partition(self: &Rc<Self>, id: PartitionId) -> Option<Promised<()>> {
+    fn follow_partition(self: &Rc<Self>, id: PartitionId) {
         let node_id = self.config.node_id;
-        let registered = self.registered(id)?;
-        if !registered.replicas.contains(&node_id) {
-            return self.drop_replica(id);
-        }
+        let Some(registered) = self.registered(id).filter(|it| it.replicas.contains(&node_id)) else {
+            return;
+        };
+        self.place_new_replica(id, &registered);
+        self.review_assignment(id);
         let is_led = registered.leader == node_id;
         if is_led {
             self.warn_if_share_state(id);
@@ -94,51 +96,37 @@ impl Shard {
                 partition
             }
             // One that is led is made when somebody first asks for it.
-            None if is_led
-                && !self.is_coordinated(id)
-                && registered.directory_of(node_id) != Some(directory::UNASSIGNED) =>
-            {
-                return None;
+            None if is_led && !self.is_coordinated(id) => return,
+            None => {
+                // Otherwise its directory has failed, or is gone.
+                let Ok(partition) = self.partition(id) else { return };
+                partition
             }
-            // It is in a directory that failed.
-            None => self.partition(id).ok()?,
         };
-        if registered.directory_of(node_id) == Some(directory::UNASSIGNED) {
-            self.tell_directory(id, partition.home().directory_id.get());
-        }
         self.end_repair(id, &partition, &registered);
         let leader = (!is_led && registered.leader != NO_LEADER).then_some(registered.leader);
         self.follow_leader(id, &partition, leader);
         self.follow_coordinator(id, is_led);
-        None
     }
 
-    /// Kafka: where a broker has several directories, it chooses, and says so.
-    fn tell_directory(self: &Rc<Self>, id: PartitionId, directory: Uuid) {
-        let assignment = Assignment { topic_id: id.topic, partition: id.index, directory };
-        let is_first = self.unassigned.borrow().is_empty();
-        self.unassigned.borrow_mut().push(assignment);
-        if is_first {
-            let shard = self.clone();
-            let telling = async move {
-                host().sleep(TOGETHER).await;
-                let all = shard.unassigned.take();
-                if let Err(error) = shard.assign_to_dirs(all).await {
-                    tracing::warn!(%error, "the controller does not hear in which directories copies lie");
-                }
-            };
-            host().spawn(Class::Background, Box::pin(telling));
+    /// The replica of this core, opened or not, that a record takes off this broker. Before the record is applied,
+    /// while the image still says where it is stored.
+    pub(super) fn take_out_reassigned(self: &Rc<Self>, record: &MetadataRecord) -> Option<Rc<Partition>> {
+        let (topic, index, replicas) = match record {
+            MetadataRecord::PartitionChange(it) => (it.topic_id, it.partition_id, it.replicas.as_ref()?),
+            MetadataRecord::Partition(it) => (it.topic_id, it.partition_id, &it.replicas),
+            _ => return None,
+        };
+        let id = PartitionId { topic, index };
+        let is_kept = self.config.membership.is_none() || replicas.contains(&self.config.node_id);
+        if is_kept || self.owner(id) != self.core || !self.has_replica(id) {
+            return None;
         }
-    }
-
-    /// This broker has it no more.
-    fn drop_replica(self: &Rc<Self>, id: PartitionId) -> Option<Promised<()>> {
-        let partition = self.partitions.borrow_mut().remove(&id)?;
-        tracing::info!(partition = %partition.dir(), "moved to other brokers; it is removed here");
-        self.follow_nobody(id);
+        let (dir, partition) = (self.log_dir(id)?, self.take_out_one(id));
+        tracing::info!(partition = %dir, "moved to other brokers; it is removed here");
         self.follow_coordinator(id, false);
-        partition.forget();
-        Some(self.delete(partition))
+        self.homes.iter().for_each(|home| home.discard(&dir));
+        partition
     }
 
     /// Of this core's partitions.

@@ -64,7 +64,12 @@ impl Controller {
         let at = partition.replicas.iter().position(|replica| *replica == broker);
         let at = at.ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
         if partition.directory_of(broker) == Some(directory) {
-            return Ok(None);
+            // Kafka: a replica that has rejoined the ISR from an offline directory leaves it again.
+            let has_rejoined = !self.image.brokers[&broker].has_replica(partition)
+                && partition.leader != NO_LEADER
+                && partition.isr.contains(&broker);
+            let leave = || self.elect(topic, partition, Some(broker), |id| self.may_lead(partition, id));
+            return Ok(has_rejoined.then(leave).flatten());
         }
         let mut directories = partition.directories.to_vec();
         directories.resize(partition.replicas.len(), directory::MIGRATING);

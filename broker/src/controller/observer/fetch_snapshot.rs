@@ -3,9 +3,11 @@
 use std::rc::Rc;
 
 use cluster::metadata::Image;
+use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::fetch_snapshot_request::{PartitionSnapshot, SnapshotId as AskedId, TopicSnapshot};
 use protocol::messages::{FetchSnapshotRequest, FetchSnapshotResponse};
+use reactor::host;
 use storage::Error;
 use storage::disk::{Class, File, Mode, Sync};
 use storage::format::METADATA_LOG;
@@ -42,6 +44,7 @@ impl Observer {
         state.pending.clear();
         (state.taken, state.high_watermark) = (id.offset, id.offset.max(state.high_watermark));
         state.snapshot = Some(Box::new(image));
+        (state.is_current, state.has_gap) = (false, true);
         drop(state);
         self.tell();
         Ok(())
@@ -58,10 +61,10 @@ impl Observer {
             let answer: FetchSnapshotResponse = peer.ask(&self.part(id, position), PATIENCE).await?;
             let topic = answer.topics.into_iter().next();
             let part = topic.and_then(|topic| topic.partitions.into_iter().next());
-            let part = part.filter(|part| answer.error_code == 0 && part.error_code == 0);
-            let Some(part) = part else {
-                // Kafka: whatever is wrong with it is said in one way. The next fetch names another one.
-                return Err(ObserveError::Snapshot("it is not there any more".to_owned()));
+            let code = ErrorCode(part.as_ref().map_or(answer.error_code, |part| part.error_code));
+            let Some(part) = part.filter(|_| !code.is_err()) else {
+                // The next fetch names another one, if this one is gone.
+                return Err(ObserveError::Snapshot(format!("the controller responded with {}", code.name())));
             };
             if part.position != position || part.unaligned_records.is_empty() {
                 return Err(ObserveError::Snapshot(format!("nothing comes from byte {position} on")));
@@ -71,6 +74,7 @@ impl Observer {
                 file.write_at(position as u64, part.unaligned_records, Sync::Later, Class::Background).await;
             written.map_err(|error| Error::io(&id.path(), error))?;
             position += bytes;
+            self.progress_ns.set(host().now_ns());
             if position >= part.size {
                 return Ok(());
             }

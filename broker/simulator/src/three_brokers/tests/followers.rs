@@ -262,9 +262,13 @@ fn an_unreachable_leader_and_the_isr_changes_that_follow_are_logged() {
 fn a_partition_that_its_leader_refuses_is_logged_with_the_error() {
     let mut run = Run::whole(1, &[]);
     let lines = logged(|| {
-        // The first broker does not learn of its new epoch.
+        // The first broker does not learn of its new epoch, and the controller is gone before it can fence it.
         run.world.cut(controller::ADDRESS.ip(), run.nodes[0].address.ip());
-        run.elect(1);
+        let change = PartitionChangeRecord { leader: 1, ..PartitionChangeRecord::default() };
+        run.operate("an election", |it| it.change_each(|_, _| Some(change.clone())));
+        run.world.run_for(Duration::from_secs(1));
+        run.stop_controller();
+        run.world.run_for(Duration::from_secs(10));
         run.heal();
         run.world.run_for(Duration::from_secs(40));
     });

@@ -1,0 +1,72 @@
+//! Replicas that were taken off a broker, and perhaps given back, while it did not apply the metadata. What it
+//! stored of them is void: compaction may since have removed the tombstones of keys that it still has.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::ids::Uuid;
+use protocol::messages::PartitionChangeRecord;
+
+use super::member::is_eligible;
+use crate::metadata::{Image, MetadataRecord, Partition};
+
+/// The partitions, by topic id and index, whose stored replica is void at a start. `history` adds up to `image`.
+/// `has_gap`: a snapshot stands in for records that this broker never saw.
+pub fn void_replicas<'a>(
+    history: impl Iterator<Item = &'a MetadataRecord>,
+    has_gap: bool,
+    image: &Image,
+    node_id: i32,
+) -> BTreeSet<(Uuid, i32)> {
+    // For each replica that this broker has had: whether it was removed, and not in the ISR since.
+    let mut is_void: BTreeMap<(Uuid, i32), bool> = BTreeMap::new();
+    for record in history {
+        let (id, replicas, isr) = match record {
+            MetadataRecord::Partition(it) => {
+                ((it.topic_id, it.partition_id), Some(&it.replicas), Some(&it.isr))
+            }
+            MetadataRecord::PartitionChange(it) => {
+                ((it.topic_id, it.partition_id), it.replicas.as_ref(), it.isr.as_ref())
+            }
+            _ => continue,
+        };
+        match replicas.map(|replicas| replicas.contains(&node_id)) {
+            Some(false) => _ = is_void.entry(id).and_modify(|is_void| *is_void = true),
+            _ if isr.is_some_and(|isr| isr.contains(&node_id)) => _ = is_void.insert(id, false),
+            Some(true) => _ = is_void.entry(id).or_insert(false),
+            None => {}
+        }
+    }
+    let voided = is_void.into_iter().filter(|&((topic, index), is_void)| {
+        let Some(partition) = image.topics.by_id(topic).and_then(|it| it.partition(index)) else {
+            return false;
+        };
+        // A reassignment ends when its new replicas are in sync, so one that began in the gap still shows.
+        let may_be_new = has_gap && partition.adding_replicas().contains(&node_id);
+        (is_void || may_be_new) && !is_eligible(partition, node_id)
+    });
+    voided.map(|(id, _)| id).collect()
+}
+
+/// For a running broker that skips from one image to another: the removals that it missed, of replicas that it has
+/// in both. They are to be applied before [`Image::changes_to`].
+pub fn missed_removals(from: &Image, to: &Image, node_id: i32) -> Vec<MetadataRecord> {
+    let mut removals = Vec::new();
+    for topic in to.topics.iter() {
+        let is_added = |it: &&Partition| it.adding_replicas().contains(&node_id) && !is_eligible(it, node_id);
+        for now in topic.partitions().iter().filter(is_added) {
+            let before = from.topics.by_id(topic.id).and_then(|it| it.partition(now.index));
+            let Some(before) = before.filter(|it| it.replicas.contains(&node_id)) else { continue };
+            let others: Vec<i32> = before.replicas.iter().copied().filter(|id| *id != node_id).collect();
+            if before != now {
+                removals.push(MetadataRecord::PartitionChange(PartitionChangeRecord {
+                    topic_id: topic.id,
+                    partition_id: now.index,
+                    directories: others.iter().map(|id| before.directory_of(*id)).collect(),
+                    replicas: Some(others),
+                    ..PartitionChangeRecord::default()
+                }));
+            }
+        }
+    }
+    removals
+}

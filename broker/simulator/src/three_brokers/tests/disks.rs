@@ -1,0 +1,223 @@
+//! A member's disk is replaced, full, or holds what is no longer its own.
+
+use cluster::metadata::Partition;
+use protocol::records::batch::batches;
+use storage::format::METADATA_LOG;
+
+use super::*;
+use crate::stored_log::StoredLog;
+
+const METADATA_SEGMENT: &str = "__cluster_metadata-0/00000000000000000000.log";
+/// A disk of size 0 is one that does not tell its size.
+const NO_SPACE: u64 = 4096;
+const FOR_EVER: &[(&str, &str)] = &[("retention.ms", "-1")];
+/// Shows whether the partition's directory is still the same one.
+const WITNESS: &str = "orders-0/witness";
+
+impl Run {
+    /// With a record that all brokers have.
+    fn written(seed: u64) -> Self {
+        let run = Self::whole(seed, FOR_EVER);
+        assert_eq!(run.produce(100, -1), ErrorCode::NONE);
+        run
+    }
+
+    fn pass(&self, seconds: u64) {
+        self.world.run_for(Duration::from_secs(seconds));
+    }
+
+    fn first_partition(&self) -> Partition {
+        self.controller.borrow().image().topics.by_name(TOPIC).unwrap().partitions()[0].clone()
+    }
+
+    /// Waits until it is fenced.
+    fn take_down(&mut self, at: usize) {
+        self.nodes[at].crash(Crash::Killed);
+        self.pass(5);
+    }
+
+    fn assert_restored(&mut self, at: usize) {
+        self.wait_for_all();
+        self.wait_until_whole();
+        self.elect(at as i32 + 1);
+        assert!(self.fetch(at).unwrap() > 100);
+    }
+
+    fn is_fenced(&self, id: i32) -> bool {
+        self.controller.borrow().image().brokers[&id].is_fenced
+    }
+}
+
+#[test]
+fn a_replaced_disk_gets_topics_that_are_newer_than_the_snapshot() {
+    let mut run = Run::new(World::new(1, false));
+    run.wait_for_all();
+    run.operate("a snapshot", Controller::take_snapshot);
+    run.clients.create_topics(controller::ADDRESS, 3, FOR_EVER);
+    run.elect(1);
+    assert_eq!(run.produce(100, -1), ErrorCode::NONE);
+    run.take_down(1);
+    run.nodes[1].replace_disk();
+    run.assert_restored(1);
+}
+
+#[test]
+fn a_replaced_disk_never_leads_empty_and_is_filled_when_a_leader_appears() {
+    let mut run = Run::written(2);
+    [1, 2, 0].into_iter().for_each(|at| run.take_down(at));
+    run.nodes[1].replace_disk();
+    for _ in 0..2 {
+        run.nodes[1].crash(Crash::Killed);
+        run.start(1);
+        run.pass(10);
+        run.operate("an unclean election", |it| it.elect_uncleanly(&[TOPIC]));
+        assert!(run.nodes[1].is_open() && run.first_partition().leader == -1);
+    }
+    run.assert_restored(1);
+}
+
+#[test]
+fn a_missing_damaged_or_diverged_metadata_log_is_fetched_again() {
+    for (seed, harm) in (0..).zip(["missing", "damaged", "diverged"]) {
+        let mut run = Run::written(seed);
+        assert!(run.nodes[1].stop(PATIENCE));
+        let segment = run.nodes[1].disk.contents(METADATA_SEGMENT).unwrap();
+        let last_batch = segment.len() - batches(&segment).last().unwrap().unwrap().batch_len();
+        match harm {
+            "missing" => run.nodes[1].remove_directory(METADATA_LOG),
+            "damaged" => run.nodes[1].disk.flip_bit(METADATA_SEGMENT, 70, 1),
+            // The leader epoch, which no checksum covers.
+            _ => {
+                let leader_epochs = format!("{METADATA_LOG}/leader-epoch-checkpoint");
+                run.nodes[1].disk.put(&leader_epochs, b"0\n1\n513 0\n");
+                run.nodes[1].disk.flip_bit(METADATA_SEGMENT, (last_batch + 14) as _, 1);
+            }
+        }
+        run.nodes[1].disk.put(WITNESS, b"");
+        run.assert_restored(1);
+        assert!(run.nodes[1].disk.contents(WITNESS).is_some(), "{harm}: the partitions are kept");
+    }
+}
+
+#[test]
+fn nothing_is_left_of_a_replica_that_was_moved_away_while_its_broker_was_down() {
+    for (seed, how) in (0..).zip(["away", "away behind a snapshot", "away and back"]) {
+        let mut run = Run::written(seed);
+        run.take_down(2);
+        run.nodes[2].disk.put(WITNESS, b"");
+        run.operate("replicas are taken away", |it| it.take_replicas(3));
+        match how {
+            "away behind a snapshot" => run.operate("a snapshot", Controller::take_snapshot),
+            "away and back" => run.operate("replicas are given back", Controller::give_replicas),
+            _ => {}
+        }
+        run.wait_for_all();
+        assert_eq!(run.nodes[2].disk.contents(WITNESS), None, "{how}");
+        run.operate("replicas are given back", Controller::give_replicas);
+        run.assert_restored(2);
+    }
+}
+
+#[test]
+fn a_replica_that_was_never_opened_is_removed_when_it_is_moved_away() {
+    let mut run = Run::written(1);
+    assert!(run.nodes.iter_mut().rev().all(|node| node.stop(PATIENCE)));
+    run.start(0);
+    run.pass(5);
+    assert_eq!(run.first_partition().leader, 1);
+    let (replicas, isr) = (Some(vec![2]), Some(vec![2]));
+    run.operate("replicas are taken away", |it| {
+        it.change_each(|_, partition| {
+            let directories = Some(vec![partition.directory_of(2)?]);
+            let (replicas, isr) = (replicas.clone(), isr.clone());
+            Some(PartitionChangeRecord { leader: -1, replicas, isr, directories, ..Default::default() })
+        });
+    });
+    run.pass(2);
+    assert_eq!(run.nodes[0].disk.contents(FIRST_SEGMENT), None);
+}
+
+#[test]
+fn a_leader_with_a_full_disk_hands_over_and_returns_when_there_is_space() {
+    let mut run = Run::written(1);
+    run.nodes[0].disk.set_capacity(NO_SPACE);
+    run.pass(5);
+    assert!([2, 3].contains(&run.first_partition().leader));
+    run.heal();
+    run.assert_restored(0);
+}
+
+#[test]
+fn a_follower_with_a_full_disk_leaves_the_isr_long_before_its_lag_counts() {
+    let mut run = Run::with_settings(World::new(1, false), &["replica.lag.time.max.ms=300000"]);
+    run.wait_for_all();
+    run.clients.create_topics(controller::ADDRESS, 3, FOR_EVER);
+    run.elect(1);
+    run.nodes[1].disk.set_capacity(NO_SPACE);
+    assert_eq!(run.produce(500_000, -1), ErrorCode::NONE);
+    run.heal();
+    run.assert_restored(1);
+}
+
+#[test]
+fn partitions_stay_readable_when_every_disk_is_full() {
+    let mut run = Run::written(1);
+    run.nodes.iter().for_each(|node| node.disk.set_capacity(NO_SPACE));
+    for _ in 0..3 {
+        run.pass(15);
+        let before = run.first_partition();
+        run.pass(15);
+        assert_eq!(run.first_partition().leader_epoch, before.leader_epoch, "leadership has settled");
+        let at = usize::try_from(before.leader - 1).unwrap();
+        assert!(run.fetch(at).unwrap() > 100);
+        run.take_down(at);
+    }
+}
+
+#[test]
+fn a_member_with_a_full_disk_follows_the_metadata_and_writes_it_later() {
+    let mut run = Run::written(1);
+    run.nodes[2].disk.set_capacity(NO_SPACE);
+    // More than the log has reserved ahead.
+    let setting = MetadataRecord::Config(ConfigRecord {
+        resource_type: ResourceKind::Topic as i8,
+        resource_name: TOPIC.to_owned(),
+        name: "leader.replication.throttled.replicas".to_owned(),
+        value: Some(["0:9"; 5000].join(",")),
+    });
+    (0..100).for_each(|_| run.operate("a setting", |it| it.append(vec![setting.clone()])));
+    run.operate("replicas are taken away", |it| it.take_replicas(3));
+    run.pass(15);
+    assert!(!run.is_fenced(3));
+    assert_eq!(run.nodes[2].disk.contents(FIRST_SEGMENT), None, "the removal has freed space");
+    run.heal();
+    run.pass(5);
+    let end_offset = |at: usize| StoredLog::read(&run.nodes[at].disk, METADATA_LOG).end_offset;
+    assert_eq!(end_offset(2), end_offset(0));
+}
+
+#[test]
+fn a_member_that_cannot_follow_the_metadata_is_fenced_until_it_can() {
+    let mut run = Run::written(1);
+    run.nodes[2].disk.set_capacity(NO_SPACE);
+    run.operate("a snapshot that does not fit", |it| {
+        it.elect_anybody();
+        it.take_snapshot();
+    });
+    run.pass(20);
+    assert!(run.is_fenced(3) && !run.is_fenced(2));
+    run.heal();
+    run.assert_restored(2);
+}
+
+#[test]
+fn a_start_without_controllers_ends_after_the_registration_timeout() {
+    let mut run = Run::with_settings(World::new(1, false), &["initial.broker.registration.timeout.ms=10000"]);
+    run.stop_controller();
+    run.start(0);
+    for is_running in [true, false] {
+        run.pass(7);
+        run.look_after_all();
+        assert_eq!(run.nodes[0].is_running(), is_running);
+    }
+}

@@ -1,0 +1,110 @@
+//! What a broker makes of its heartbeats: which failures to report, and when it must ask to be fenced.
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use crate::log_limit::{FailureStreak, LogLimit};
+use crate::metrics::membership::MembershipMetrics;
+
+#[derive(Default)]
+pub(super) struct Health {
+    failures: FailureStreak,
+    /// Why the last heartbeat failed.
+    failure: RefCell<Option<String>>,
+    applied_offset: Cell<i64>,
+    /// For how long the metadata has stood still while heartbeats were accepted. Time without any controller does
+    /// not count, or all brokers would fence themselves when one is back.
+    stalled_for: Cell<Duration>,
+    stall_lines: LogLimit,
+    /// As the metadata has it; None until this run was first unfenced.
+    is_fenced: Cell<Option<bool>>,
+    fence_lines: LogLimit,
+    has_logged_fence: Cell<bool>,
+}
+
+impl Health {
+    /// Returns whether the failure has outlasted an election.
+    pub(super) fn failed(&self, cause: String, metrics: &MembershipMetrics, now_ns: u64) -> bool {
+        metrics.heartbeat_failures.add(1);
+        match self.failures.failed(now_ns) {
+            Some(failing_for) => {
+                tracing::warn!(cause, ?failing_for, "heartbeats to the controller fail; retrying")
+            }
+            None => tracing::debug!(cause, "a heartbeat failed"),
+        }
+        self.failure.replace(Some(cause));
+        self.failures.is_lasting()
+    }
+
+    pub(super) fn failure(&self) -> Option<String> {
+        self.failure.borrow().clone()
+    }
+
+    /// A heartbeat was accepted, `pause` after the last one. `is_delayed`: there may be newer metadata.
+    pub(super) fn succeeded(&self, applied_offset: i64, is_delayed: bool, pause: Duration, now_ns: u64) {
+        self.failure.take();
+        if let Some(lasted) = self.failures.succeeded(now_ns) {
+            tracing::info!(?lasted, "heartbeats to the controller work again");
+        }
+        let is_stalled = self.applied_offset.replace(applied_offset) == applied_offset && is_delayed;
+        self.stalled_for.set(if is_stalled { self.stalled_for.get() + pause } else { Duration::ZERO });
+    }
+
+    /// A broker with stale metadata serves stale leaders and ACLs, so it must not count as live.
+    pub(super) fn wants_fence(&self, delay: Option<&str>, session_timeout: Duration, now_ns: u64) -> bool {
+        let Some(cause) = delay.filter(|_| self.stalled_for.get() >= session_timeout) else { return false };
+        if self.stall_lines.admit(now_ns).is_some() {
+            let stalled_for = self.stalled_for.get();
+            tracing::warn!(cause, ?stalled_for, "cannot follow the cluster's metadata; asking to be fenced");
+        }
+        true
+    }
+
+    /// What the metadata says of this broker while it wants to serve.
+    pub(super) fn note_fenced(&self, is_fenced: bool, metrics: &MembershipMetrics, now_ns: u64) {
+        let before = self.is_fenced.get();
+        if before == Some(is_fenced) || (before.is_none() && is_fenced) {
+            return;
+        }
+        self.is_fenced.set(Some(is_fenced));
+        metrics.is_fenced.set(is_fenced);
+        if !is_fenced {
+            if self.has_logged_fence.take() {
+                tracing::info!("this broker is unfenced again");
+            }
+            return;
+        }
+        metrics.fencings.add(1);
+        if let Some(suppressed) = self.fence_lines.admit(now_ns) {
+            self.has_logged_fence.set(true);
+            tracing::warn!(
+                suppressed,
+                "the controller has fenced this broker: it missed heartbeats for broker.session.timeout.ms, or could \
+                 not follow the metadata. Other brokers lead its partitions"
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn fencing_is_wanted_once_the_metadata_has_stood_still_for_a_session() {
+        let health = Health::default();
+        let wants_fence = |delay| health.wants_fence(delay, 3 * SECOND, 0);
+        for offset in 1..10 {
+            health.succeeded(offset, true, SECOND, 0);
+        }
+        assert!(!wants_fence(Some("behind")), "it is slow, but makes progress");
+        (0..2).for_each(|_| health.succeeded(9, true, SECOND, 0));
+        (0..60).for_each(|_| _ = health.failed("no controller".to_owned(), &MembershipMetrics::default(), 0));
+        assert!(!wants_fence(Some("behind")), "an outage of the controllers does not count");
+        health.succeeded(9, true, SECOND, 0);
+        assert!(wants_fence(Some("behind")));
+        assert!(!wants_fence(None), "it has caught up since");
+    }
+}

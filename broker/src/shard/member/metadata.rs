@@ -1,0 +1,93 @@
+//! Applies the metadata that a member fetches: at its start, and from then on.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster::data_dirs::reassigned::missed_removals;
+use cluster::metadata::MetadataRecord;
+
+use super::Member;
+use crate::controller::Decided;
+use crate::controller::observer::{CatchUpError, News, Observer};
+use crate::shard::Shard;
+
+impl Shard {
+    /// At a start: gives every core all that the controllers have committed, and at least the records below
+    /// `offset`. Returns what was applied and the offset after it.
+    pub(crate) async fn catch_up(
+        self: &Rc<Self>,
+        observer: &Observer,
+        offset: i64,
+        timeout: Duration,
+    ) -> Result<(Decided, i64), CatchUpError> {
+        observer.catch_up(offset, timeout).await?;
+        let mut all = Vec::new();
+        while let Some(news) = observer.try_next() {
+            all.extend(self.records_of(news).0);
+        }
+        let (decided, next_offset) = (
+            Decided { records: all.into(), kraft_version: observer.kraft_version() },
+            observer.taken_offset(),
+        );
+        self.publish_replayed(decided.clone()).await;
+        Ok((decided, next_offset))
+    }
+
+    /// Applies what the controllers decide, for as long as the broker runs.
+    pub(crate) async fn follow_metadata(self: Rc<Self>, member: Rc<Member>) {
+        let (observer, node_id) = (&member.observer, self.config.node_id);
+        let mut has_removed = false;
+        while !self.is_closing() {
+            let (records, next_offset) = self.records_of(observer.next().await);
+            // Order: a folder is out of the way before a later record wants another one under its name.
+            for records in records.split_inclusive(|(_, record)| may_end_a_state(record, node_id)) {
+                if has_removed
+                    && records.iter().any(|(_, record)| keeps_replica(record, node_id) == Some(true))
+                {
+                    // Order: no catalogue describes the old replica once there may be a new one.
+                    self.checkpoint_all().await;
+                    has_removed = false;
+                }
+                let kraft_version = observer.kraft_version();
+                self.publish(Decided { records: records.into(), kraft_version }).await;
+                has_removed |=
+                    records.last().is_some_and(|(_, it)| keeps_replica(it, node_id) == Some(false));
+                member.note_fenced(self.image.borrow().brokers.get(&node_id).is_none_or(|it| it.is_fenced));
+            }
+            observer.note_applied(next_offset);
+        }
+    }
+
+    /// The records that take this core's image to the returned offset.
+    fn records_of(&self, news: News) -> (Vec<(i64, MetadataRecord)>, i64) {
+        let (to, next_offset) = match news {
+            News::Records(records, next_offset) => return (records, next_offset),
+            News::Everything(image, next_offset) => (image, next_offset),
+        };
+        let from = self.image.borrow();
+        let records = match from.features.is_empty() {
+            true => to.records().collect(),
+            false => [missed_removals(&from, &to, self.config.node_id), from.changes_to(&to)].concat(),
+        };
+        (records.into_iter().map(|record| (next_offset - 1, record)).collect(), next_offset)
+    }
+}
+
+/// Whether something has to happen before the next record is applied: a replica's removal, or a fencing's log line.
+fn may_end_a_state(record: &MetadataRecord, node_id: i32) -> bool {
+    match record {
+        MetadataRecord::RemoveTopic(_) => true,
+        MetadataRecord::BrokerRegistrationChange(it) => it.broker_id == node_id,
+        _ => keeps_replica(record, node_id) == Some(false),
+    }
+}
+
+/// Of a record that changes a partition's replicas: whether this broker is among them afterwards.
+fn keeps_replica(record: &MetadataRecord, node_id: i32) -> Option<bool> {
+    match record {
+        MetadataRecord::PartitionChange(it) => it.replicas.as_ref().map(|now| now.contains(&node_id)),
+        // Of an existing partition: it comes from a snapshot.
+        MetadataRecord::Partition(it) if it.partition_epoch > 0 => Some(it.replicas.contains(&node_id)),
+        _ => None,
+    }
+}
