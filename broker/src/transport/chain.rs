@@ -3,7 +3,11 @@
 //! AWS-LC validates paths, but tries only the first issuer whose name fits. That fails while a CA is replaced
 //! by one of the same name, so the candidate paths are listed here and validated one by one.
 
+use std::time::Duration;
+
+use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::{CertificateDer, UnixTime};
+use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 
 use super::certificate::{Certificate, Purpose};
 
@@ -127,8 +131,8 @@ impl<'a> Search<'a> {
         };
         let intermediates: Vec<_> = intermediates.iter().map(|it| &it.x509).collect();
         let validated = match leaf.x509.validate_path(&intermediates, &anchor.x509, self.now_s) {
-            // People give a CA and its certificates the same subject. Java accepts that; AWS-LC takes the leaf
-            // for self-signed. The signature is all that is left to check against such an anchor.
+            // People give a CA and its certificates the same subject. Java accepts that; AWS-LC takes the
+            // leaf for self-signed. The signature is all that is left to check against such an anchor.
             Err(error)
                 if error.is_leaf_self_issued()
                     && intermediates.is_empty()
@@ -137,11 +141,32 @@ impl<'a> Search<'a> {
             {
                 leaf.x509.validate_path(&[], &leaf.x509, self.now_s)
             }
+            Err(error) if error.is_about_form() && self.is_valid_for_webpki(path) => Ok(()),
             validated => validated,
         };
         validated.map_err(|error| {
             let offender = path.get(error.depth).unwrap_or(leaf);
             format!("{offender}, issued by {}: {}", offender.issuer(), error.reason())
         })
+    }
+
+    /// AWS-LC gives up on harmless slips that are common, such as `CA:FALSE,pathlen:0`. webpki validates such
+    /// a path, unless it has name constraints: it would not apply those to a host in the common name.
+    fn is_valid_for_webpki(&self, path: &[&Certificate]) -> bool {
+        let [leaf, intermediates @ .., anchor] = path else { return false };
+        let (Ok(leaf), Ok(anchor)) =
+            (EndEntityCert::try_from(&leaf.der), anchor_from_trusted_cert(&anchor.der))
+        else {
+            return false;
+        };
+        let intermediates: Vec<_> = intermediates.iter().map(|it| it.der.clone()).collect();
+        let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms.all;
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(self.now_s.unsigned_abs()));
+        let usage = match self.store.purpose {
+            Purpose::Client => KeyUsage::client_auth(),
+            Purpose::Server => KeyUsage::server_auth(),
+        };
+        path.iter().all(|it| !it.has_name_constraints())
+            && leaf.verify_for_usage(algorithms, &[anchor], &intermediates, now, usage, None, None).is_ok()
     }
 }

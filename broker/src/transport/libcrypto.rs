@@ -130,6 +130,14 @@ impl PathError {
         self.code == lc::X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT
     }
 
+    /// An extension is malformed, or an authorityKeyIdentifier does not fit the issuer.
+    pub(super) fn is_about_form(&self) -> bool {
+        matches!(
+            self.code,
+            lc::X509_V_ERR_INVALID_EXTENSION | lc::X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY
+        )
+    }
+
     pub(super) fn reason(&self) -> String {
         // SAFETY: the result is a static string, whatever the code.
         unsafe { text(lc::X509_verify_cert_error_string(self.code.into())) }.unwrap_or_default()

@@ -32,7 +32,7 @@ pub(super) fn key_entry(
     Ok((private_key(key), own.into_iter().chain(others).map(der).collect()))
 }
 
-/// As in Java: the certificates that are marked as trusted, and each key's own, but not the rest of its chain.
+/// As in Java: the certificates that are marked as trusted, and each key's own without the rest of its chain.
 pub(super) fn trusted(bytes: &[u8], password: Option<&str>) -> Result<Certificates, String> {
     let archive = Pkcs12Archive::from_pkcs12(bytes, password.unwrap_or_default())
         .map_err(|error| explain(&error, password, "ssl.truststore.password", "-nokeys"))?;
@@ -72,7 +72,8 @@ fn explain(error: &Error, password: Option<&str>, setting: &str, option: &str) -
         (Error::MacError(_), Some(_)) => format!("it cannot be opened: is `{setting}` right?"),
         (Error::UnpadError | Error::Pkcs5Error(_), Some(_)) => format!(
             "it cannot be decrypted: is `{setting}` right? A key with a password of its own is not supported in \
-             PKCS12: change it with `keytool -importkeystore -srcalias ALIAS -srckeypass OLD -destkeypass NEW`"
+             PKCS12: join the output of `openssl pkcs12 -nokeys -in FILE` and `openssl pkcs12 -nocerts -nodes \
+             -nomacver -in FILE` in one PEM file"
         ),
         (Error::UnsupportedEncryptionScheme, _) => {
             format!("its cipher or MAC, which `openssl pkcs12 -info` names, is not supported: {convert}")

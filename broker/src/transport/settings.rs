@@ -88,7 +88,7 @@ impl SslSettings {
         })
     }
 
-    /// A store is given as a file or as text. Where a listener gives it one way and the settings for all listeners
+    /// A store is given as a file or as text. Where a listener gives it one way and the general settings
     /// the other way, the listener's holds. `is_own`: whether the listener itself gives a setting.
     pub(crate) fn prefer_own_stores(&mut self, is_own: impl Fn(&str) -> bool) {
         let (keys, trust) = (&mut self.key_store, &mut self.trust_store);

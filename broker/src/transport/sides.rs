@@ -55,8 +55,8 @@ pub(crate) fn server(settings: &SslSettings) -> Result<Arc<ServerSide>, StoreErr
         let builder = builder.with_protocol_versions(&versions).map_err(wrong("ssl.cipher.suites"))?;
         let mut config =
             builder.with_client_cert_verifier(verifier.clone()).with_cert_resolver(identity.clone());
-        // What a session needs to be resumed its client keeps, so that any core can do it. And many a client's
-        // first request waits for a packet that follows the handshake.
+        // What a session needs to be resumed its client keeps, so that any core can do it. And many a
+        // client's first request waits for a packet that follows the handshake.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.ticketer = ticketer.clone();
         config.send_tls13_tickets = 1;

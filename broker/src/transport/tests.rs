@@ -1,9 +1,11 @@
 //! Whole handshakes between this crate's client and server, with the certificates that `make.sh` writes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::crypto::aws_lc_rs::kx_group;
 use rustls::crypto::{CryptoProvider, SupportedKxGroup};
+use rustls::pki_types::UnixTime;
 use rustls::server::Acceptor;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ClientConnection, Connection, NamedGroup};
@@ -120,6 +122,20 @@ fn certificates_that_java_accepts_are_accepted() {
         ("no_signature", "no_signature", ACCEPTED),
         ("keytool_ec.jks", "keytool_ec.jks", ACCEPTED),
     ]);
+}
+
+#[test]
+fn harmless_slips_in_extensions_are_tolerated() {
+    check_both_sides(&[
+        ("sloppy_path_length", "sloppy_root", ACCEPTED),
+        ("sloppy_serial", "sloppy_root", ACCEPTED),
+    ]);
+    let read = |name| stores::identity(&settings(name, "root")).unwrap().unwrap().cert.remove(0);
+    let store = TrustStore::new(&[read("sloppy_root")], Purpose::Client).unwrap();
+    let mut forged = read("sloppy_path_length").to_vec();
+    *forged.last_mut().unwrap() ^= 1;
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(2_000_000_000));
+    assert!(store.verify(&forged.into(), &[], now).is_err());
 }
 
 #[test]

@@ -149,8 +149,8 @@ impl Tls {
     }
 }
 
-/// Reads until the ClientHello is complete, and leaves it in `heard`. A malformed one is left to the handshake,
-/// which sends the alert.
+/// Reads until the ClientHello is complete, and leaves it in `heard`. A malformed one is left to the
+/// handshake, which sends the alert.
 async fn choose_config(
     under: &dyn Conn,
     side: &ServerSide,

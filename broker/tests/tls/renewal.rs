@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
+use rustls::crypto::aws_lc_rs;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ServerConfig, ServerConnection};
 
@@ -85,8 +86,10 @@ fn other_nodes_are_shown_a_renewed_certificate() {
     let arguments: Vec<&str> = settings.iter().flat_map(|it| ["--set", it]).collect();
     let mut member = Server::on_data("tls-member", &folder.data(), &arguments);
     member.spawn();
-    let asking = ServerConfig::builder()
-        .with_client_cert_verifier(WebPkiClientVerifier::builder(roots()).build().unwrap());
+    let provider = Arc::new(aws_lc_rs::default_provider());
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots(), provider.clone()).build().unwrap();
+    let asking = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
+    let asking = asking.with_client_cert_verifier(verifier);
     let side = Arc::new(
         asking.with_single_cert(vec![certificate("server.pem")], private_key("server.pem")).unwrap(),
     );

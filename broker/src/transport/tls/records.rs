@@ -217,8 +217,8 @@ fn encrypter(
         }
     };
     if sealed > 0 {
-        // AWS-LC's AES-GCM takes the first nonce that it sees for that of record 0, and refuses later ones that
-        // seem to go back. This shows it record 0. The result repeats a nonce, so it must never be sent.
+        // AWS-LC's AES-GCM takes the first nonce that it sees for that of record 0, and refuses later ones
+        // that seem to go back. This shows it record 0. The result repeats a nonce, so it must never be sent.
         let payload = OutboundChunks::new_empty();
         encrypter.encrypt(
             OutboundPlainMessage { typ: ContentType::ApplicationData, version: VERSION, payload },
