@@ -158,6 +158,15 @@ pub fn print_truncations(entries: &[Truncation]) -> Vec<u8> {
     print_checkpoint(entries.iter().map(|entry| format!("{} {}\n", entry.offset, entry.end_offset)))
 }
 
+/// The line of `millstream-log-start`.
+pub(crate) fn parse_log_start(bytes: &[u8]) -> Result<Option<i64>, Damage> {
+    Ok(parse_checkpoint(bytes, |line| line.trim().parse().ok())?.first().copied())
+}
+
+pub(crate) fn print_log_start(offset: i64) -> Vec<u8> {
+    print_checkpoint([format!("{offset}\n")].into_iter())
+}
+
 const PENDING: &str = "pending";
 const IN_PLACE: &str = "in-place";
 

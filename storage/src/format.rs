@@ -44,6 +44,8 @@ pub const COMPACTED: &str = "millstream-compacted";
 pub(crate) const COMPACTED_BYTES_MAX: usize = 16 << 20;
 /// Ours: how far a catalogue is believed, for the log was cut back.
 pub const TRUNCATED: &str = "millstream-truncated";
+/// Ours: the log start offset that DeleteRecords has acknowledged.
+pub const LOG_START: &str = "millstream-log-start";
 
 /// In the data directory.
 pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";

@@ -24,6 +24,7 @@ mod open;
 mod read;
 mod refused;
 mod remove;
+mod start;
 mod truncate;
 mod upkeep;
 mod waiting;
@@ -123,6 +124,10 @@ struct State {
     /// No segment before this one is open.
     first_open: usize,
     start_offset: i64,
+    /// No crash takes the start below this.
+    saved_start_offset: i64,
+    /// Upkeep is to save the start.
+    wants_start_saved: bool,
     end_offset: i64,
     durable_offset: i64,
     producers: Producers,

@@ -142,3 +142,22 @@ fn who_waits_for_what_goes_hears_it_and_who_waits_for_more_goes_on_waiting() {
     }
     world.executor.block_on(more).unwrap();
 }
+
+#[test]
+fn saved_start_survives_a_crash_until_the_log_is_cut_below_it() {
+    // Where the log is cut, and where it then starts.
+    for (cut, start) in [(40, 15), (20, 15), (15, 0), (4, 4)] {
+        let world = World::with(cut as u64, LogConfig::default());
+        let (log, _) = filled(&world, 20);
+        log.delete_before(15, NOW_MS).unwrap();
+        assert_eq!(log.saved_start_offset(), 0);
+        let saving = Rc::clone(&log);
+        world.executor.block_on(async move { saving.save_start().await });
+        assert_eq!(log.saved_start_offset(), 15);
+        world.executor.block_on(log.truncate(cut)).unwrap();
+        assert!(log.saved_start_offset() <= start, "cut at {cut}");
+        world.append(&log, &batch(30, 10, 0));
+        let world = world.crashed(1);
+        assert_eq!(world.open(None).start_offset(), start, "cut at {cut}");
+    }
+}

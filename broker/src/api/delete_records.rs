@@ -133,6 +133,7 @@ async fn delete_before(partition: &Rc<Partition>, offset: i64) -> Result<i64, Er
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
     }
     log.delete_before(offset, host().wall_ms()).map_err(|error| error_code(&error))?;
+    log.save_start().await;
     partition.upkeep(&log);
     Ok(offset)
 }

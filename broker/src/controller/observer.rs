@@ -80,6 +80,10 @@ struct State {
     high_watermark: i64,
     /// Everything below the controller's high watermark was here after the last fetch.
     is_current: bool,
+    /// When the last such fetch was sent, and the high watermark after it.
+    current_fetch: Option<(u64, i64)>,
+    /// When the last one was sent whose records were applied before the next one ended.
+    applied_fetch_ns: Option<u64>,
     /// Something was taken, so the log can no longer be replaced.
     is_in_use: bool,
     /// A snapshot was fetched in place of records.
@@ -218,6 +222,23 @@ impl Observer {
             .failure
             .clone()
             .or_else(|| is_applying.then(|| "fetched records are not applied yet".to_owned()))
+    }
+
+    /// Every core has applied what the controllers had committed at this time.
+    pub(crate) fn current_as_of_ns(&self) -> Option<u64> {
+        let state = self.state.borrow();
+        let applied = state.current_fetch.filter(|(_, high_watermark)| self.applied.get() >= *high_watermark);
+        applied.map(|(sent_ns, _)| sent_ns).or(state.applied_fetch_ns)
+    }
+
+    /// A fetch that was sent at this time has brought records, or found that there are none.
+    fn note_fetch(&self, sent_ns: u64) {
+        let applied_fetch_ns = self.current_as_of_ns();
+        let mut state = self.state.borrow_mut();
+        if state.is_current {
+            state.applied_fetch_ns = applied_fetch_ns;
+            state.current_fetch = Some((sent_ns, state.high_watermark));
+        }
     }
 
     /// The log takes nothing more, though nobody closed it.

@@ -21,6 +21,7 @@ pub(crate) struct Wanted {
     pub(crate) offset: i64,
     /// Of the last batch here: by it the leader sees whether both have one history.
     pub(crate) last_epoch: i32,
+    /// The durable one: by it the leader acknowledges DeleteRecords.
     pub(crate) log_start_offset: i64,
 }
 
@@ -82,7 +83,7 @@ impl Partition {
             leader_epoch: self.leader_epoch.get(),
             offset: log.end_offset(),
             last_epoch: log.latest_epoch().unwrap_or(-1),
-            log_start_offset: log.start_offset(),
+            log_start_offset: log.saved_start_offset(),
         })
     }
 
@@ -174,12 +175,11 @@ impl Partition {
     }
 
     fn hear_bounds(self: &Rc<Self>, log: &Rc<Log>, found: &FetchedPartition<'_>) {
-        let start_offset = log.start_offset();
         if !self.is_led.get() {
             self.follower.leader_start.set(found.log_start_offset);
         }
         self.hear_high_watermark(found.high_watermark);
-        if log.start_offset() > start_offset {
+        if log.saved_start_offset() < found.log_start_offset {
             self.upkeep(log);
         }
     }
@@ -187,8 +187,9 @@ impl Partition {
     /// Moves the log start offset up to the leader's, as far as the log is durable.
     pub(super) fn follow_leader_start(&self, log: &Log) {
         let start_offset = self.follower.leader_start.get().min(log.durable_offset());
-        if start_offset > log.start_offset() && !self.is_cut.get() {
+        if start_offset > log.saved_start_offset() && !self.is_cut.get() {
             log.delete_before(start_offset, host().wall_ms()).expect("the offset is durable");
+            log.save_start_later();
         }
     }
 

@@ -193,7 +193,7 @@ impl Partition {
         let (role, image) = (replica.role.borrow(), replica.image.borrow());
         let Role::Leader(Some(leadership)) = &*role else { return -1 };
         let is_there = |id| image.brokers.get(&id).is_some_and(|broker| !broker.is_fenced);
-        leadership.low_watermark(log.start_offset(), is_there)
+        leadership.low_watermark(log.saved_start_offset(), is_there)
     }
 
     /// It is followed, and has all that its leader last said everybody has.
@@ -354,8 +354,11 @@ impl Partition {
             }
             // One whose disk is full joins only if it has nothing left to write.
             let (may_join, has_all) = (replica.may_join(), fetched.offset >= log.durable_offset());
-            let may_join =
-                |id, epoch| may_join(id, epoch) && (has_all || !self.is_suspended_on(&replica, id));
+            // Elected, one that missed a DeleteRecords would serve the deleted records.
+            let has_start = !(0..log.saved_start_offset()).contains(&fetched.log_start_offset);
+            let may_join = |id, epoch| {
+                has_start && may_join(id, epoch) && (has_all || !self.is_suspended_on(&replica, id))
+            };
             leadership.expand(fetched.replica_id, replica.high_watermark.get(), may_join)
         };
         self.advance();

@@ -14,6 +14,7 @@ use std::rc::{Rc, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
+use cluster::metadata::Partition as Registered;
 use protocol::ids::Uuid;
 use reactor::host;
 use storage::Error;
@@ -219,13 +220,19 @@ async fn clean(shard: &Rc<Shard>, id: PartitionId) -> bool {
         Ok(log) => log,
         Err(error) => return give_up(shard, id, &partition, &error),
     };
+    let metadata_ms = metadata_as_of_ms(shard).await;
     // Order: judged again with no wait before compaction begins, for the log may have been truncated.
     let Some(generation) = partition.generation() else { return false };
     let settings = partition.settings.borrow().clone();
     let (checkpoint, min_lag_ms) = (partition.cleaner_checkpoint(), settings.config.min_compaction_lag_ms);
     let cleanable = Cleanable::of(&facts_of(&partition, &log), checkpoint, min_lag_ms, host().wall_ms());
     let began_ns = host().now_ns();
-    let compacted = clean_log(shard, &log, &settings, cleanable).await;
+    // A replica that misses a tombstone keeps the deleted key for ever, and one that misses a marker keeps
+    // the transaction open. The ISR has both, so they stay while a replica is outside it, or may be.
+    let lacks_replica = |it: Registered| it.replicas.iter().any(|id| !it.isr.contains(id));
+    let is_held = shard.config.membership.is_some() && shard.registered(id).is_none_or(lacks_replica);
+    let expired_ms = if is_held { i64::MIN } else { metadata_ms };
+    let compacted = clean_log(shard, &log, &settings, cleanable, expired_ms).await;
     partition.upkeep(&log);
     match compacted {
         // Its offsets are those of records that are gone.
@@ -238,6 +245,18 @@ async fn clean(shard: &Rc<Shard>, id: PartitionId) -> bool {
         }
         Err(error) => give_up(shard, id, &partition, &error),
     }
+}
+
+/// The wall clock time up to which this broker knows of every ISR change.
+async fn metadata_as_of_ms(shard: &Rc<Shard>) -> i64 {
+    if shard.config.membership.is_none() {
+        return i64::MAX;
+    }
+    let as_of_ns = shard.on(0, |shard| {
+        Box::pin(std::future::ready(shard.member().and_then(|member| member.observer.current_as_of_ns())))
+    });
+    let Some(as_of_ns) = as_of_ns.await else { return i64::MIN };
+    host().wall_ms() - (host().now_ns().saturating_sub(as_of_ns) / 1_000_000) as i64
 }
 
 /// True if the log is set aside, so that others get their turn.
@@ -258,6 +277,7 @@ async fn clean_log(
     log: &Rc<Log>,
     settings: &TopicSettings,
     cleanable: Cleanable,
+    expired_ms: i64,
 ) -> Result<Compacted, Error> {
     let cleaner = shard.cleaning.settings.get();
     let task = Task {
@@ -268,7 +288,7 @@ async fn clean_log(
         key_load: cleaner.io_buffer_load_factor,
         secret: [host().random(), host().random()],
     };
-    log.compact(task, means(shard)).await
+    log.compact_expiring(expired_ms.min(task.now_ms), task, means(shard)).await
 }
 
 /// Computes on a helper thread of low priority, and moves at most so many bytes a second.

@@ -89,6 +89,8 @@ pub(crate) struct Rewrite {
     /// Where what may be cleaned ends.
     pub(crate) end: i64,
     pub(crate) now_ms: i64,
+    /// Delete horizons up to this time have passed.
+    pub(crate) expired_ms: i64,
     pub(crate) delete_retention_ms: i64,
     pub(crate) decompressor: Decompressor,
     pub(crate) records_read: u64,
@@ -114,7 +116,9 @@ impl Rewrite {
             None => Ended::There,
         };
         let left = match ended {
-            Ended::Gone if batch.delete_horizon_ms().is_some_and(|horizon_ms| horizon_ms <= self.now_ms) => {
+            Ended::Gone
+                if batch.delete_horizon_ms().is_some_and(|horizon_ms| horizon_ms <= self.expired_ms) =>
+            {
                 self.emptied(batch)?
             }
             Ended::Gone if batch.count() == 0 => self.emptied(batch)?,
@@ -160,7 +164,7 @@ impl Rewrite {
             return true;
         }
         let Some(key) = record.key else { return false };
-        let is_expired = || batch.delete_horizon_ms().is_some_and(|horizon_ms| horizon_ms <= self.now_ms);
+        let is_expired = || batch.delete_horizon_ms().is_some_and(|horizon_ms| horizon_ms <= self.expired_ms);
         let is_newest = self.keys.get(key).is_none_or(|newest| offset >= newest);
         is_newest && (record.value.is_some() || !is_expired())
     }

@@ -68,6 +68,16 @@ impl Log {
         task: Task,
         means: Means,
     ) -> LocalFuture<'static, Result<Compacted, Error>> {
+        self.compact_expiring(task.now_ms, task, means)
+    }
+
+    /// As [`Self::compact`], but tombstones and markers go only if their delete horizon is `expired_ms` or earlier.
+    pub fn compact_expiring(
+        self: &Rc<Self>,
+        expired_ms: i64,
+        task: Task,
+        means: Means,
+    ) -> LocalFuture<'static, Result<Compacted, Error>> {
         let log = Rc::clone(self);
         Box::pin(async move {
             log.waiting.until(|| !log.state.borrow().is_truncating).await;
@@ -76,7 +86,8 @@ impl Log {
                 return Err(Error::Fenced("a compaction is under way".to_owned()));
             }
             let _turn = Compacting { log: &log };
-            let mut compaction = Compaction { log: &log, task, means, done: Compacted::default() };
+            let mut compaction =
+                Compaction { log: &log, expired_ms, task, means, done: Compacted::default() };
             match compaction.run().await {
                 // Nothing is wrong: later there may be less to do.
                 Err(_) if log.state.borrow().is_truncating => {}
@@ -123,6 +134,7 @@ impl Drop for Compacting<'_> {
 
 struct Compaction<'a> {
     log: &'a Rc<Log>,
+    expired_ms: i64,
     task: Task,
     means: Means,
     done: Compacted,
@@ -148,6 +160,7 @@ impl Compaction<'_> {
             last_written: last_written(&self.log.producers()),
             end: next_offset.max(last.next_offset),
             now_ms: self.task.now_ms,
+            expired_ms: self.expired_ms,
             delete_retention_ms: self.task.delete_retention_ms,
             decompressor: Decompressor::new(),
             records_read: 0,

@@ -55,7 +55,9 @@ impl Log {
                 }
             };
             state.producers.heard_all(now_ms);
-            Ok(Rc::new(Self {
+            state.start_is_saved();
+            let is_recovered = state.has_folder && known.is_none_or(|known| !known.is_clean);
+            let log = Rc::new(Self {
                 disk,
                 ahead: OnceCell::new(),
                 cache,
@@ -68,7 +70,11 @@ impl Log {
                 waiting: Waiting::default(),
                 berth: OnceCell::new(),
                 left_offset: Cell::new(0),
-            }))
+            });
+            if is_recovered {
+                log.restore_start(now_ms).await?;
+            }
+            Ok(log)
         })
     }
 }
@@ -84,6 +90,8 @@ impl State {
             segments: vec![Segment::fresh(offset, config, now_ms)],
             first_open: 0,
             start_offset: offset,
+            saved_start_offset: offset,
+            wants_start_saved: false,
             end_offset: offset,
             durable_offset: offset,
             producers: Producers::default(),

@@ -45,6 +45,7 @@ impl Log {
             if offset < log.end_offset() {
                 let border = log.border(offset).await?;
                 log.disown(border.offset).await?;
+                log.disown_start(border.offset).await?;
                 turn.cut(log.cut_files(&border)).await?;
             }
             log.cut_epochs().await
@@ -63,7 +64,9 @@ impl Log {
             let turn = log.begin_truncating(i64::MIN).await?;
             let first = log.first_file(offset).await?;
             log.disown(first.min(offset)).await?;
+            log.disown_start(offset).await?;
             turn.cut(log.replace_files(first, offset)).await?;
+            log.state.borrow_mut().start_is_saved();
             log.state.borrow_mut().epochs.clear();
             log.cut_epochs().await
         })

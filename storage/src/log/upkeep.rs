@@ -18,6 +18,7 @@ use crate::segment::{Indexes, OnDisk, Open, ROOM_BYTES_MAX, ROOM_BYTES_MIN, Segm
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Job {
     MakeRoom(i64),
+    SaveStart,
     SaveEpochs,
     SaveSnapshot(i64),
     FillIndexes(i64),
@@ -39,7 +40,7 @@ impl Job {
             | Self::SaveAborted(base_offset)
             | Self::Seal(base_offset)
             | Self::SaveIndexes(base_offset) => Some(base_offset),
-            Self::SaveEpochs | Self::TakeNames | Self::Sync => None,
+            Self::SaveStart | Self::SaveEpochs | Self::TakeNames | Self::Sync => None,
         }
     }
 }
@@ -86,6 +87,7 @@ impl Log {
     async fn do_job(&self, job: Job) -> Result<(), Error> {
         match job {
             Job::MakeRoom(base_offset) => self.make_room(base_offset).await,
+            Job::SaveStart => self.write_start().await,
             Job::SaveEpochs => self.save_epochs().await,
             Job::SaveSnapshot(base_offset) => self.save_snapshot(base_offset).await,
             Job::FillIndexes(base_offset) => self.fill_indexes(base_offset).await,
@@ -285,6 +287,7 @@ impl State {
         };
         let is_rolled = |segment: &Segment| segment.base_offset != active.base_offset && segment.is_settled();
         job(Job::MakeRoom(active.base_offset), active.wants_room(config))
+            .or_else(|| job(Job::SaveStart, self.wants_start_saved))
             .or_else(|| job(Job::Sync, self.unsynced_bytes() >= unsynced_bytes_max))
             .or_else(|| job(Job::SaveEpochs, self.epochs_changed && self.is_on_disk()))
             .or_else(|| first(Job::SaveAborted, &|segment| self.wants_aborted_saved(segment)))

@@ -138,7 +138,7 @@ impl Fetcher {
             return Err(ObserveError::BacklogFull);
         }
         let (active, address) = (self.observer.active.clone(), peer.address().clone());
-        let asked_epoch = active.epoch();
+        let (asked_epoch, sent_ns) = (active.epoch(), host().now_ns());
         let response: FetchResponse = peer.ask(&self.request(), PATIENCE).await?;
         let refused = |code| ObserveError::Refused { address: address.clone(), code: ErrorCode(code) };
         if response.error_code == ErrorCode::INCONSISTENT_CLUSTER_ID.0 {
@@ -160,11 +160,16 @@ impl Fetcher {
             }
             return Err(refused(found.error_code));
         }
-        self.take(peer, &found).await?;
+        self.take(peer, &found, sent_ns).await?;
         Ok(Fetched::FromLeader)
     }
 
-    async fn take(&mut self, peer: &mut Peer, found: &PartitionData) -> Result<(), ObserveError> {
+    async fn take(
+        &mut self,
+        peer: &mut Peer,
+        found: &PartitionData,
+        sent_ns: u64,
+    ) -> Result<(), ObserveError> {
         let (epoch, last_epoch) = (self.observer.active.epoch(), self.end().1);
         if epoch < last_epoch {
             return Err(ObserveError::Diverged(format!("it has epoch {last_epoch}, they are in {epoch}")));
@@ -178,7 +183,7 @@ impl Fetcher {
         } else if found.diverging_epoch.end_offset >= 0 {
             self.truncate(found.diverging_epoch.epoch, found.diverging_epoch.end_offset).await
         } else {
-            self.take_records(found).await
+            self.take_records(found).await.inspect(|()| self.observer.note_fetch(sent_ns))
         }
     }
 

@@ -54,7 +54,7 @@ impl Shard {
         let Some(asked) = partition.position() else { return Ok(()) };
         let start = match self.offset_of_leader(partition, asked, EARLIEST, peer).await {
             // Fetching needs fewer rights than this precaution, and Kafka does without it.
-            Err(FetchError::Unauthorized(_)) => asked.log_start_offset,
+            Err(FetchError::Unauthorized(_)) => asked.offset,
             start => start?,
         };
         let Some(log) = partition.log_as_asked(asked).filter(|_| !self.is_closing()) else { return Ok(()) };

@@ -141,6 +141,60 @@ fn an_emptied_replica_fetches_what_an_unclean_leader_has_below_its_start() {
 }
 
 #[test]
+fn an_acknowledged_delete_records_survives_a_power_cut_on_every_replica() {
+    for seed in 0..6 {
+        let mut run = Run::whole(seed, &[]);
+        (0..3).for_each(|_| write(&run, 0, "key", 10, -1));
+        let misses_it = seed % 2 == 1;
+        if misses_it {
+            kill(&mut run, &[2]);
+        }
+        delete_before(&run, 15);
+        if misses_it {
+            run.start(2);
+            let is_whole = || run.controller.borrow().replica_out_of_sync().is_none();
+            assert!(run.world.run_until(PATIENCE, is_whole));
+        }
+        run.nodes.iter_mut().for_each(|node| node.crash(Crash::PowerCut));
+        let at = if misses_it { 2 } else { seed as usize / 2 };
+        run.world.run_for(SETTLE);
+        run.start(at);
+        run.world.run_for(SETTLE);
+        assert_eq!(bounds(&run, at), [15, 30], "seed {seed}");
+    }
+}
+
+#[test]
+fn tombstones_stay_until_every_replica_has_them() {
+    for is_metadata_stale in [false, true] {
+        let settings = [COMPACTED[0], COMPACTED[1], COMPACTED[2], ("delete.retention.ms", "100")];
+        let mut run = cleaning_cluster(1, &settings);
+        let keep_cleaning = |run: &Run| (0..40).for_each(|_| write(run, 0, "bob", 1, 1));
+        let has_key = |run: &Run, at: usize| {
+            let contents = |path: &String| run.nodes[at].disk.contents(path).unwrap();
+            segment_files(run, at).iter().any(|path| contents(path).windows(3).any(|bytes| bytes == b"ann"))
+        };
+        write(&run, 0, "ann", 1, -1);
+        if is_metadata_stale {
+            // The second broker goes on fetching, and believes that all are in sync.
+            run.world.cut(controller::ADDRESS.ip(), run.nodes[1].address.ip());
+        }
+        kill(&mut run, &[2]);
+        let mut tombstone = BatchBuilder::new(BatchHeader::default());
+        let now_ms = run.clients.wait_for("the time", async { reactor::host().wall_ms() });
+        tombstone.append(now_ms, Some(b"ann"), None, &[]).unwrap();
+        let _: ProduceResponse =
+            run.ask(0, 9, produce_request((TOPIC, 0), tombstone.build().unwrap().into()));
+        keep_cleaning(&run);
+        assert_eq!([has_key(&run, 0), has_key(&run, 1)], [true; 2], "the tombstone is gone");
+        run.heal();
+        recover(&mut run);
+        keep_cleaning(&run);
+        assert_eq!([0, 1, 2].map(|at| has_key(&run, at)), [false; 3]);
+    }
+}
+
+#[test]
 fn missing_segment_files_are_fetched_again() {
     for (seed, removed) in (0..8).zip([0..3, 0..1, 1..2, 2..3].into_iter().cycle()) {
         let mut run = Run::whole(seed, &[("segment.ms", "100")]);

@@ -1,0 +1,94 @@
+//! Makes the log start offset durable. Catalogues and Kafka's checkpoint file cover all logs of a directory
+//! and follow within seconds, which is too late for an acknowledged DeleteRecords.
+
+use std::io;
+use std::rc::Rc;
+
+use super::{Log, State};
+use crate::Error;
+use crate::checkpoint::{parse_log_start, print_log_start, read_whole, write_atomically};
+use crate::format::LOG_START;
+
+/// One line.
+const BYTES_MAX: usize = 4096;
+
+impl Log {
+    /// The log start offset that survives a crash.
+    pub fn saved_start_offset(&self) -> i64 {
+        self.state.borrow().saved_start_offset
+    }
+
+    /// Has the next [`Self::upkeep`] make the log start offset durable.
+    pub fn save_start_later(&self) {
+        let mut state = self.state.borrow_mut();
+        state.wants_start_saved = state.saved_start_offset < state.start_offset;
+    }
+
+    /// Makes the log start offset durable. If that fails, as on a full disk, [`Self::saved_start_offset`]
+    /// stays behind until a later upkeep succeeds.
+    pub async fn save_start(self: &Rc<Self>) {
+        self.save_start_later();
+        let is_saved = || !self.state.borrow().wants_start_saved;
+        self.waiting.until(|| is_saved() || !self.state.borrow().is_in_upkeep).await;
+        if !is_saved() {
+            self.upkeep().await;
+        }
+    }
+
+    pub(super) async fn write_start(&self) -> Result<(), Error> {
+        let offset = self.start_offset();
+        // Order: a start beyond the recovered end would be discarded, so the segments reach it first.
+        self.sync_written().await?;
+        write_atomically(&*self.disk, &self.start_path(), print_log_start(offset)).await?;
+        let mut state = self.state.borrow_mut();
+        state.saved_start_offset = offset;
+        state.wants_start_saved = offset < state.start_offset;
+        Ok(())
+    }
+
+    /// After recovery: moves the start to where it was saved.
+    pub(super) async fn restore_start(&self, now_ms: i64) -> Result<(), Error> {
+        let Some(bytes) = read_whole(&*self.disk, &self.start_path(), BYTES_MAX).await? else {
+            return Ok(());
+        };
+        match parse_log_start(&bytes) {
+            Ok(Some(offset)) if offset <= self.durable_offset() => {
+                let start_offset = self.delete_before(offset, now_ms)?;
+                self.state.borrow_mut().saved_start_offset = start_offset;
+                Ok(())
+            }
+            // It is of a log that was longer, and must not hide the records that get those offsets next.
+            _ => self.remove_start().await,
+        }
+    }
+
+    /// Before a truncation after which the log may end at `offset`.
+    pub(super) async fn disown_start(&self, offset: i64) -> Result<(), Error> {
+        if offset < self.start_offset() {
+            self.state.borrow_mut().saved_start_offset = 0;
+            self.remove_start().await?;
+        }
+        Ok(())
+    }
+
+    async fn remove_start(&self) -> Result<(), Error> {
+        let (path, folder) = (self.start_path(), self.dir.folder());
+        match self.disk.remove(&path).await {
+            Ok(()) => self.disk.sync_dir(&folder).await.map_err(|error| Error::io(&folder, error)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(Error::io(&path, error)),
+        }
+    }
+
+    fn start_path(&self) -> String {
+        format!("{}/{LOG_START}", self.dir.folder())
+    }
+}
+
+impl State {
+    /// The log's files say that it starts where it does.
+    pub(super) fn start_is_saved(&mut self) {
+        self.saved_start_offset = self.start_offset;
+        self.wants_start_saved = false;
+    }
+}
