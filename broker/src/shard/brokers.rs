@@ -22,15 +22,20 @@ use crate::log_limit::FailureStreak;
 use crate::patience::within;
 use crate::peer::{Peer, PeerError};
 
-/// By broker id and lane.
 #[derive(Default)]
-pub(crate) struct Brokers(RefCell<BTreeMap<(i32, Lane), Rc<Peers>>>);
+pub(crate) struct Brokers {
+    /// By broker id and lane.
+    peers: RefCell<BTreeMap<(i32, Lane), Rc<Peers>>>,
+    /// Partitions of `__transaction_state` whose last response took long: they wait for their replicas.
+    slow_coordinators: RefCell<BTreeSet<PartitionId>>,
+}
 
 /// Requests that share connections, and so may wait for each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lane {
     /// A new transaction waits at its coordinator until the one before is over, so markers must never wait behind it.
     Admissions,
+    SlowAdmissions,
     Markers,
     /// For partitions that have let a marker time out.
     SlowMarkers,
@@ -64,6 +69,7 @@ pub(super) enum BrokerError {
     Peer(PeerError),
 }
 
+const SLOW_ADMISSION_NS: u64 = 3_000_000_000;
 const PEERS_MAX: usize = 8;
 const PATIENCE: Duration = Duration::from_secs(5);
 
@@ -95,7 +101,7 @@ impl Shard {
             let turns = Arc::new(Semaphore::new(PEERS_MAX));
             Rc::new(Peers { idle: RefCell::default(), turns, failures: FailureStreak::default() })
         };
-        let peers = self.brokers.0.borrow_mut().entry((broker, lane)).or_insert_with(none).clone();
+        let peers = self.brokers.peers.borrow_mut().entry((broker, lane)).or_insert_with(none).clone();
         let permit = within(PATIENCE, peers.turns.clone().acquire_owned()).await;
         let permit = permit.and_then(Result::ok).ok_or(BrokerError::Busy(broker))?;
         let peer = peers.idle.borrow_mut().pop().filter(|peer| *peer.address() == address);
@@ -129,10 +135,10 @@ impl Shard {
         only_verify: bool,
     ) -> Vec<ErrorCode> {
         let count = request.partitions.len();
-        let elsewhere = self.partition_of::<Transactions>(&request.id).and_then(|id| self.led_elsewhere(id));
-        match elsewhere {
+        let id = self.partition_of::<Transactions>(&request.id);
+        match id.and_then(|id| Some((self.led_elsewhere(id)?, id))) {
             // Some KiB, which a transaction that stays here would carry around.
-            Some(broker) => Box::pin(self.admit_elsewhere(broker, request, only_verify)).await,
+            Some(coordinator) => Box::pin(self.admit_elsewhere(coordinator, request, only_verify)).await,
             None if only_verify => self.verify_partitions(request).await,
             None => vec![self.add_partitions(request).await; count],
         }
@@ -140,7 +146,7 @@ impl Shard {
 
     async fn admit_elsewhere(
         &self,
-        broker: i32,
+        coordinator: (i32, PartitionId),
         request: AddPartitions,
         verify_only: bool,
     ) -> Vec<ErrorCode> {
@@ -161,8 +167,7 @@ impl Shard {
             transactions: vec![transaction],
             ..AddPartitionsToTxnRequest::default()
         };
-        let asking = self.ask_broker::<_, AddPartitionsToTxnResponse>(broker, Lane::Admissions, &asked);
-        let Ok(answer) = asking.await else {
+        let Ok(answer) = self.ask_coordinator(coordinator, &asked).await else {
             return vec![ErrorCode::COORDINATOR_NOT_AVAILABLE; count];
         };
         if answer.error_code != 0 {
@@ -180,5 +185,26 @@ impl Shard {
             .collect();
         let error = |partition| told.get(partition).copied().unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR);
         request.partitions.iter().map(error).collect()
+    }
+
+    async fn ask_coordinator(
+        &self,
+        (broker, id): (i32, PartitionId),
+        request: &AddPartitionsToTxnRequest,
+    ) -> Result<AddPartitionsToTxnResponse, BrokerError> {
+        let slow = &self.brokers.slow_coordinators;
+        let lane = if slow.borrow().contains(&id) { Lane::SlowAdmissions } else { Lane::Admissions };
+        let turn = self.turn_at(broker, lane).await?;
+        if lane == Lane::Admissions && slow.borrow().contains(&id) {
+            return Err(BrokerError::Busy(broker));
+        }
+        let began_ns = host().now_ns();
+        let response = turn.ask(request).await;
+        if host().now_ns() - began_ns >= SLOW_ADMISSION_NS {
+            slow.borrow_mut().insert(id);
+        } else {
+            slow.borrow_mut().remove(&id);
+        }
+        response
     }
 }
