@@ -81,6 +81,12 @@ impl Node {
         self.running = Some((process, broker));
     }
 
+    /// Runs a task on the broker's first core.
+    #[cfg(test)]
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + 'static) {
+        self.running.as_ref().expect("the broker runs").0.spawn(0, task);
+    }
+
     pub(crate) fn is_running(&self) -> bool {
         self.running.is_some()
     }

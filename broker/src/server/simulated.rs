@@ -77,6 +77,11 @@ pub fn begin_closing() {
     membership::begin_closing(&here());
 }
 
+/// What the metrics page learns from another broker for the lag of a group. Runs on a core.
+pub async fn end_at_leader(topic: &str, partition: i32) -> Option<i64> {
+    here().ends_at_leaders(vec![(topic.into(), partition)]).await.pop().map(|(.., end_offset)| end_offset)
+}
+
 /// What a core keeps on its thread.
 #[derive(Default)]
 pub struct Here(Option<Rc<Shard>>);

@@ -1,6 +1,7 @@
 //! Stories that chance would seldom tell.
 
 mod controller_requests;
+mod coordinators;
 mod disks;
 mod followers;
 
