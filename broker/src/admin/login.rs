@@ -10,7 +10,7 @@ use axum::serve::IncomingStream;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cluster::access::{Asker, Operation, Principal, Resource};
-use reactor::Handle;
+use reactor::{Handle, host};
 use tokio::sync::Semaphore;
 
 use super::encrypted::Encrypted;
@@ -69,7 +69,7 @@ pub(super) async fn check(handle: &Handle, asked: &HeaderMap, peer: Peer) -> Res
         known.each_ref().map(fits).contains(&true)
     });
     if !is_right.await.unwrap_or(false) {
-        tracing::info!(target: loggers::AUDIT, peer = %peer.0, "login to HTTP refused");
+        super::ask(handle, [0].into_iter(), move || report_refusal(peer)).await;
         tokio::time::sleep(REFUSED_AFTER).await;
         return Err(unknown());
     }
@@ -77,6 +77,13 @@ pub(super) async fn check(handle: &Handle, asked: &HeaderMap, peer: Peer) -> Res
         Some(true) => Ok(()),
         Some(false) => Err(StatusCode::FORBIDDEN.into_response()),
         None => Err(StatusCode::SERVICE_UNAVAILABLE.into_response()),
+    }
+}
+
+/// Counts a refused login, and logs it within a rate limit.
+fn report_refusal(Peer(peer): Peer) {
+    if let Some(suppressed) = here().metrics.logins.count_refusal(peer.ip(), "HTTP", host().now_ns()) {
+        tracing::info!(target: loggers::AUDIT, %peer, suppressed, "login to HTTP refused");
     }
 }
 

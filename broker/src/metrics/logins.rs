@@ -1,4 +1,4 @@
-//! Counters of SASL logins.
+//! Counters of SASL and HTTP logins.
 
 mod refusal_log;
 
@@ -23,7 +23,7 @@ impl LoginMetrics {
 
     pub(super) fn values(&self) -> Vec<Value> {
         vec![
-            Value::counter("logins_refused", "SASL logins that were refused or omitted", &self.refused),
+            Value::counter("logins_refused", "Logins that were refused or omitted", &self.refused),
             Value::counter(
                 "jwks_fetch_failures",
                 "Fetches of an identity provider's keys that failed",
