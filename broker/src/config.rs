@@ -190,6 +190,7 @@ pub(crate) struct Sources<'a> {
     pub(crate) host_name: &'a str,
     /// For `config.providers`.
     pub(crate) read: providers::ReadFile,
+    pub(crate) resolve: providers::ResolvePath,
 }
 
 /// Why a configuration is refused, for the person who wrote it.

@@ -86,10 +86,7 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
 #[allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
 pub(crate) fn configured(file: Option<&Path>, command_line: &CommandLine) -> Result<Config, String> {
     let environment: Vec<_> = std::env::vars_os().filter_map(as_text).collect();
-    let mounted = Path::new(kafka_variables::MOUNTED_FILE);
-    // One that cannot be looked at is an error below: it may hold the security settings.
-    let is_mounted = || kafka_variables::are_read(&environment) && !matches!(mounted.try_exists(), Ok(false));
-    let file = file.or_else(|| is_mounted().then_some(mounted));
+    let file = file.or_else(|| mounted_file(&environment, kafka_variables::MOUNTED_FILES));
     let content = match file {
         Some(path) => {
             let content = std::fs::read(path);
@@ -106,6 +103,30 @@ pub(crate) fn configured(file: Option<&Path>, command_line: &CommandLine) -> Res
         cpus: reactor::machine::allowed_cpus().map_or(1, |allowed| allowed.cores()),
         host_name: host_name.trim(),
         read: read_file,
+        resolve: |path| std::fs::canonicalize(path).ok(),
     };
     Config::load(&sources).map_err(|error| error.to_string())
+}
+
+/// In the container image, the first of `paths` that exists. One that cannot be examined counts, and fails
+/// the start: it may hold the security settings.
+#[allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
+fn mounted_file<'a>(environment: &[(String, String)], paths: &[&'a str]) -> Option<&'a Path> {
+    let mut paths = paths.iter().map(|path| Path::new(*path));
+    kafka_variables::are_read(environment).then(|| paths.find(|it| !matches!(it.try_exists(), Ok(false))))?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mounted_file_is_read_only_in_the_image() {
+        let image = [("MILLSTREAM_IN_IMAGE".to_owned(), "true".to_owned())];
+        let (present, missing, broken) = ("Cargo.toml", "missing.properties", "Cargo.toml/server.properties");
+        assert_eq!(mounted_file(&[], &[present]), None);
+        assert_eq!(mounted_file(&image, &[missing]), None);
+        assert_eq!(mounted_file(&image, &[missing, present]), Some(Path::new(present)));
+        assert_eq!(mounted_file(&image, &[broken, present]), Some(Path::new(broken)));
+    }
 }

@@ -9,8 +9,23 @@ use super::providers::Elsewhere;
 use super::values::{Origin, Problem};
 use super::variables::IN_IMAGE;
 
-/// Where Apache Kafka's image looks for a mounted configuration file.
-pub(crate) const MOUNTED_FILE: &str = "/mnt/shared/config/server.properties";
+/// Where Apache Kafka's and Bitnami's images look for a mounted configuration file.
+pub(crate) const MOUNTED_FILES: &[&str] = &[
+    "/mnt/shared/config/server.properties",
+    "/bitnami/kafka/config/server.properties",
+    "/opt/bitnami/kafka/config/server.properties",
+];
+/// Where volumes are mounted for the default data directories of Apache Kafka's, Confluent's and Bitnami's
+/// images.
+const VOLUMES: &[&str] = &[
+    "/tmp/kafka-logs",
+    "/tmp/kraft-combined-logs",
+    "/var/lib/kafka",
+    "/var/lib/kafka/data",
+    "/bitnami",
+    "/bitnami/kafka",
+    "/bitnami/kafka/data",
+];
 const SECRETS: &str = "/etc/kafka/secrets";
 const PREFIX: &str = "KAFKA_";
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
@@ -57,6 +72,18 @@ pub(super) fn not_read(environment: &[(String, String)]) -> Option<String> {
     })
 }
 
+/// The warning for an image that uses its default data directory although a volume is mounted at another
+/// image's: the data would not outlive the container.
+pub(super) fn unused_volume(elsewhere: &Elsewhere<'_>) -> Option<String> {
+    if !are_read(elsewhere.environment) {
+        return None;
+    }
+    let mounts = (elsewhere.read)(Path::new("/proc/self/mounts")).ok()?;
+    let mounts = String::from_utf8_lossy(&mounts);
+    let volume = mounts.lines().filter_map(|line| line.split(' ').nth(1)).find(|it| VOLUMES.contains(it))?;
+    Some(format!("data is not stored on the volume at {volume}: set KAFKA_LOG_DIRS to a directory on it"))
+}
+
 /// The settings that the variables give; of two for the same setting, the later one wins.
 pub(super) fn entries(elsewhere: &Elsewhere<'_>, problems: &mut Vec<Problem>) -> Vec<Entry> {
     let (mut entries, mut from_files) = (Vec::new(), Vec::new());
@@ -68,6 +95,10 @@ pub(super) fn entries(elsewhere: &Elsewhere<'_>, problems: &mut Vec<Problem>) ->
         let path = format!("{SECRETS}/{text}");
         if CLUSTER_IDS.contains(&variable.as_str()) {
             entries.extend((!text.is_empty()).then(|| entry("cluster_id", text.clone())));
+        } else if let Some(name) = client_auth_setting(variable) {
+            entries.extend((!text.is_empty()).then(|| entry(&name, text.clone())));
+        } else if variable == "KAFKA_LISTENERS" && text.is_empty() {
+            // Kafka: as if it were not set.
         } else if let Some(name) = lookup(STORES) {
             from_files.extend((!text.is_empty()).then(|| entry(name, path)));
         } else if let Some(name) = lookup(CREDENTIALS) {
@@ -104,6 +135,17 @@ fn settings(environment: &[(String, String)]) -> Vec<&(String, String)> {
     let mut found: Vec<_> = environment.iter().filter(|(name, _)| is_setting(name)).collect();
     found.sort_by_key(|(name, _)| (name.starts_with(BITNAMI_PREFIX), name.clone()));
     found
+}
+
+/// Bitnami's `KAFKA_TLS_CLIENT_AUTH`, and `KAFKA_TLS_NAME_CLIENT_AUTH` for the listener `NAME`.
+fn client_auth_setting(variable: &str) -> Option<String> {
+    match variable.strip_prefix("KAFKA_TLS_")? {
+        "CLIENT_AUTH" => Some("ssl.client.auth".to_owned()),
+        key => {
+            let listener = key.strip_suffix("_CLIENT_AUTH")?.to_lowercase();
+            Some(format!("listener.name.{listener}.ssl.client.auth"))
+        }
+    }
 }
 
 /// Kafka: `_` is a dot, `__` an underscore and `___` a dash.

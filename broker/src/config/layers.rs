@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::file::{self, Entry};
+use super::java_options::JavaOptions;
 use super::kafka_file::Findings;
 use super::providers::{Elsewhere, Providers};
 use super::restrictions::Restrictions;
@@ -45,7 +46,8 @@ enum Kind {
 impl Layers {
     pub(super) fn read(sources: &Sources<'_>) -> Result<Self, ConfigError> {
         let mut layers = Self::default();
-        let elsewhere = Elsewhere { environment: &sources.environment, read: sources.read };
+        let elsewhere =
+            Elsewhere { environment: &sources.environment, read: sources.read, resolve: sources.resolve };
         let mut all = layers.collect(sources, &elsewhere);
         let mut entries: Vec<_> = all.iter_mut().map(|source| &mut source.entries).collect();
         let mut providers = Providers::take(&mut entries, &mut layers.problems, &mut layers.warnings);
@@ -57,12 +59,15 @@ impl Layers {
         }
         layers.listeners_from_advertised();
         layers.problems.extend(providers.unresolved_secrets(&layers.values));
-        layers.check_restrictions();
+        layers.check_restrictions(&JavaOptions::new(&sources.environment, sources.read));
         if !layers.problems.is_empty() {
             layers.problems.iter_mut().for_each(|problem| providers.hide_value(problem));
             return Err(ConfigError(layers.problems));
         }
         layers.warn_of_default_directory(sources);
+        if layers.values.given("log.dirs").is_some_and(|it| matches!(it.origin, Origin::Default(_))) {
+            layers.warnings.extend(kafka_variables::unused_volume(&elsewhere));
+        }
         layers.number();
         match layers.is_member() {
             true => layers.number_of_old(),
@@ -202,7 +207,7 @@ impl Layers {
         }
     }
 
-    fn check_restrictions(&mut self) {
+    fn check_restrictions(&mut self, java: &JavaOptions) {
         // A listener that failed to parse would make all of its settings look misplaced.
         let is_complete = self.problems.is_empty();
         let restrictions = Restrictions::new(&self.values, &self.cores);
@@ -216,6 +221,7 @@ impl Layers {
         }
         if is_complete {
             restrictions.check(&mut self.problems, &mut self.warnings);
+            self.problems.extend(restrictions.revocation(java));
         }
     }
 

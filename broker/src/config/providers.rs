@@ -17,10 +17,14 @@ use super::{client_properties, secrets};
 /// Reads a file; why not, if it cannot.
 pub(crate) type ReadFile = fn(&Path) -> Result<Vec<u8>, String>;
 
+/// The absolute path of a file, without symbolic links; none if it does not exist.
+pub(crate) type ResolvePath = fn(&Path) -> Option<PathBuf>;
+
 /// Where providers look.
 pub(super) struct Elsewhere<'a> {
     pub(super) environment: &'a [(String, String)],
     pub(super) read: ReadFile,
+    pub(super) resolve: ResolvePath,
 }
 
 #[derive(Clone, Debug)]
@@ -182,25 +186,26 @@ impl Provider {
                 .ok_or_else(|| "there is no such variable".to_owned());
         }
         let (path, key) = what.rsplit_once(':').ok_or("it names no file and what is meant in it")?;
-        let path = Path::new(path);
-        let is_allowed = |allowed: &Vec<PathBuf>| {
-            !path.components().any(|part| part.as_os_str() == "..")
-                && allowed.iter().any(|it| path.starts_with(it))
-        };
-        if !self.allowed_paths.as_ref().is_none_or(is_allowed) {
-            return Err("it lies outside of the allowed paths".to_owned());
-        }
         if self.kind == Kind::Directory {
             if key.contains('/') || key == ".." {
                 return Err("a file's name is meant".to_owned());
             }
-            let bytes = (elsewhere.read)(&path.join(key))?;
+            let bytes = self.read(&Path::new(path).join(key), elsewhere)?;
             return String::from_utf8(bytes).map_err(|_| "the file is not in UTF-8".to_owned());
         }
-        let bytes = (elsewhere.read)(path)?;
-        let mut said =
-            client_properties::read(&path.to_string_lossy(), &bytes).map_err(|error| error.to_string())?;
+        let bytes = self.read(Path::new(path), elsewhere)?;
+        let mut said = client_properties::read(path, &bytes).map_err(|error| error.to_string())?;
         said.remove(key).ok_or_else(|| format!("the file has no `{key}`"))
+    }
+
+    /// Paths are compared after resolving them, so that no symbolic link leads out of the allowed ones.
+    fn read(&self, path: &Path, elsewhere: &Elsewhere<'_>) -> Result<Vec<u8>, String> {
+        let Some(allowed) = &self.allowed_paths else { return (elsewhere.read)(path) };
+        let path = (elsewhere.resolve)(path).ok_or("the file does not exist, or is not accessible")?;
+        if !allowed.iter().filter_map(|it| (elsewhere.resolve)(it)).any(|it| path.starts_with(it)) {
+            return Err("it lies outside of the allowed paths".to_owned());
+        }
+        (elsewhere.read)(&path)
     }
 }
 
@@ -222,6 +227,11 @@ mod tests {
             cpus: 1,
             host_name: "here",
             read,
+            resolve: |path| match path.to_str()? {
+                "/run/s/link" | "/run/s/../../etc/secrets" => Some("/etc/secrets".into()),
+                "/var/run/s/dir" => Some("/run/s/dir".into()),
+                _ => Some(path.to_owned()),
+            },
         };
         Config::load(&sources).map_err(|error| error.to_string())
     }
@@ -238,6 +248,7 @@ mod tests {
             ("${env:DIR}", "/env"),
             ("${file:/etc/secrets:dir}/x", "/data/x"),
             ("${dir:/run/s:dir}", "/other"),
+            ("${dir:/var/run/s:dir}", "/other"),
             ("/a${HOME}", "/a${HOME}"),
             ("/a${b:c}", "/a${b:c}"),
         ] {
@@ -278,6 +289,10 @@ mod tests {
             (
                 "log.dirs=${dir:/etc:secrets}",
                 "server.properties:6:10: ${dir:/etc:secrets}: it lies outside of the allowed paths",
+            ),
+            (
+                "log.dirs=${dir:/run/s:link}",
+                "server.properties:6:10: ${dir:/run/s:link}: it lies outside of the allowed paths",
             ),
             (
                 "log.dirs=${dir:/run/s/../../etc:secrets}",

@@ -234,6 +234,7 @@ fn example_of_the_introduction_is_a_configuration() {
         cpus: 1,
         host_name: "h",
         read: |_| Err("there are no files".to_owned()),
+        resolve: |_| None,
     };
     assert_eq!(super::Config::load(&sources).map(|config| config.cores.len()), Ok(2));
 }

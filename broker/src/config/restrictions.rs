@@ -8,6 +8,7 @@ use cluster::metadata::SecurityProtocol;
 
 use super::access::AUTHORIZER;
 use super::broker_settings;
+use super::java_options::JavaOptions;
 use super::listeners::{self, Declared, HTTP};
 use super::values::{Origin, Problem, Scoped, Values, distance};
 
@@ -16,7 +17,21 @@ use super::values::{Origin, Problem, Scoped, Values, distance};
 enum Subject {
     All,
     Tls,
+    /// Those that verify the certificates of their peers.
+    Verifying,
     Login,
+    Mechanism(&'static str),
+}
+
+/// Which values of a setting are stricter than another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stricter {
+    /// Any but the default may be.
+    Unknown,
+    Only(&'static str),
+    Lower,
+    /// A list that lacks an element of the other. An empty list allows all.
+    Fewer,
 }
 
 const CLIENT_AUTH: &str = "ssl.client.auth";
@@ -24,52 +39,66 @@ const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const REAUTH: &str = "connections.max.reauth.ms";
 const RECEIVE_SIZE: &str = "sasl.server.max.receive.size";
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+const CHECK_REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
 const TRUST_MANAGER: &str = "ssl.trustmanager.algorithm";
 /// Java's names for the standard validation of certificates.
 const TRUST_MANAGERS: &[&str] = &["PKIX", "SunPKIX", "SunX509", "X509", "X.509", ""];
 
-const RESTRICTING: &[(&str, Subject)] = &[
-    (AUTHORIZER, Subject::All),
-    ("listeners", Subject::All),
-    (listeners::PROTOCOLS, Subject::All),
-    ("principal.builder.class", Subject::All),
-    ("create.topic.policy.class.name", Subject::All),
-    ("alter.config.policy.class.name", Subject::All),
-    ("max.connections", Subject::All),
-    ("max.connections.per.ip", Subject::All),
-    ("max.connections.per.ip.overrides", Subject::All),
-    ("max.connection.creation.rate", Subject::All),
-    ("http_tls", Subject::All),
-    ("http_login", Subject::All),
-    (CLIENT_AUTH, Subject::Tls),
-    ("ssl.cipher.suites", Subject::Tls),
-    ("ssl.enabled.protocols", Subject::Tls),
-    ("ssl.engine.factory.class", Subject::Tls),
-    ("ssl.principal.mapping.rules", Subject::Tls),
-    ("ssl.truststore.certificates", Subject::Tls),
-    ("ssl.truststore.location", Subject::Tls),
-    (MECHANISMS, Subject::Login),
-    (REAUTH, Subject::Login),
-    ("sasl.kerberos.principal.to.local.rules", Subject::Login),
-    ("sasl.oauthbearer.expected.audience", Subject::Login),
-    ("sasl.oauthbearer.expected.issuer", Subject::Login),
-    ("sasl.oauthbearer.jwt.validator.class", Subject::Login),
-    ("sasl.server.callback.handler.class", Subject::Login),
+const RESTRICTING: &[(&str, Subject, Stricter)] = &[
+    (AUTHORIZER, Subject::All, Stricter::Unknown),
+    (ALLOW_EVERYONE, Subject::All, Stricter::Only("false")),
+    ("delete.topic.enable", Subject::All, Stricter::Only("false")),
+    ("listeners", Subject::All, Stricter::Unknown),
+    (listeners::PROTOCOLS, Subject::All, Stricter::Unknown),
+    ("principal.builder.class", Subject::All, Stricter::Unknown),
+    ("create.topic.policy.class.name", Subject::All, Stricter::Unknown),
+    ("alter.config.policy.class.name", Subject::All, Stricter::Unknown),
+    ("max.connections", Subject::All, Stricter::Lower),
+    ("max.connections.per.ip", Subject::All, Stricter::Lower),
+    ("max.connections.per.ip.overrides", Subject::All, Stricter::Unknown),
+    ("max.connection.creation.rate", Subject::All, Stricter::Lower),
+    ("http_tls", Subject::All, Stricter::Only("true")),
+    ("http_login", Subject::All, Stricter::Only("true")),
+    (CLIENT_AUTH, Subject::Tls, Stricter::Only("required")),
+    ("ssl.cipher.suites", Subject::Tls, Stricter::Fewer),
+    ("ssl.enabled.protocols", Subject::Tls, Stricter::Only("TLSv1.3")),
+    ("ssl.engine.factory.class", Subject::Tls, Stricter::Unknown),
+    ("ssl.principal.mapping.rules", Subject::Verifying, Stricter::Unknown),
+    ("ssl.truststore.certificates", Subject::Verifying, Stricter::Unknown),
+    ("ssl.truststore.location", Subject::Verifying, Stricter::Unknown),
+    (MECHANISMS, Subject::Login, Stricter::Fewer),
+    (REAUTH, Subject::Login, Stricter::Unknown),
+    ("sasl.kerberos.principal.to.local.rules", Subject::Mechanism("GSSAPI"), Stricter::Unknown),
+    ("sasl.oauthbearer.expected.audience", Subject::Mechanism("OAUTHBEARER"), Stricter::Unknown),
+    ("sasl.oauthbearer.expected.issuer", Subject::Mechanism("OAUTHBEARER"), Stricter::Unknown),
+    ("sasl.oauthbearer.jwt.validator.class", Subject::Mechanism("OAUTHBEARER"), Stricter::Unknown),
+    ("sasl.server.callback.handler.class", Subject::Login, Stricter::Unknown),
 ];
 
-impl Subject {
-    fn includes(self, protocol: SecurityProtocol) -> bool {
+impl Stricter {
+    /// Whether the value `wanted` of setting `name` keeps out somebody whom `in_force` admits.
+    fn holds(self, name: &str, wanted: &str, in_force: &str) -> bool {
+        if wanted.is_empty() || wanted.eq_ignore_ascii_case(in_force) {
+            return false;
+        }
         match self {
-            Self::All => true,
-            Self::Tls => protocol.is_encrypted(),
-            Self::Login => protocol.wants_login(),
+            Self::Unknown => {
+                !Values::default().value(name).is_some_and(|it| it.to_string().eq_ignore_ascii_case(wanted))
+            }
+            Self::Only(strict) => wanted.eq_ignore_ascii_case(strict),
+            Self::Lower => wanted.parse::<i64>().ok() < in_force.parse().ok(),
+            Self::Fewer => !in_force.split(',').all(|element| contains(wanted, element)),
         }
     }
 }
 
+fn contains(list: &str, element: &str) -> bool {
+    list.split(',').any(|it| it.trim().eq_ignore_ascii_case(element.trim()))
+}
+
 /// Whether a setting keeps somebody out.
 fn restricts(name: &str) -> bool {
-    RESTRICTING.iter().any(|(restricting, _)| *restricting == name)
+    RESTRICTING.iter().any(|(restricting, ..)| *restricting == name)
 }
 
 /// All that was given, compared with the listeners that it is for.
@@ -96,11 +125,13 @@ impl<'a> Restrictions<'a> {
         let is_scoped = name.starts_with("listener");
         let suffixes = name.match_indices('.').filter(|_| is_scoped).map(|(at, _)| &name[at + 1..]);
         let (meant, is_whole) = std::iter::once(name.as_str()).chain(suffixes).find_map(|wrong| {
-            let near = RESTRICTING.iter().map(|(it, _)| (distance(wrong, &it.replace('_', ".")), *it)).min();
+            let near = RESTRICTING.iter().map(|(it, ..)| (distance(wrong, &it.replace('_', ".")), *it)).min();
             let (_, meant) = near.filter(|(slips, it)| *slips <= if it.len() < 12 { 1 } else { 2 })?;
             Some((meant, wrong == name))
         })?;
-        if is_whole && self.values.given(meant).is_some() {
+        // The correct spelling wins, unless the other value is known to be stricter.
+        let is_ordered = RESTRICTING.iter().any(|it| it.0 == meant && it.2 != Stricter::Unknown);
+        if is_whole && !is_ordered && self.values.given(meant).is_some() {
             return None;
         }
         self.listener_without(meant, None, text)?;
@@ -112,15 +143,38 @@ impl<'a> Restrictions<'a> {
 
     /// A client listener that would be restricted if it had this value, and has none of its own.
     fn listener_without(&self, name: &str, mechanism: Option<&str>, text: &str) -> Option<&Declared> {
-        let (_, subject) = RESTRICTING.iter().find(|(restricting, _)| *restricting == name)?;
-        let is = |value: Option<String>| value.is_some_and(|it| it.eq_ignore_ascii_case(text.trim()));
-        if text.trim().is_empty() || is(Values::default().value(name).map(|it| it.to_string())) {
-            return None;
+        let (_, subject, stricter) = RESTRICTING.iter().find(|(restricting, ..)| *restricting == name)?;
+        let subject_listeners = self.listeners.iter().filter(|it| {
+            !it.is_controllers
+                && self.includes(*subject, it)
+                && mechanism.is_none_or(|own| self.offers(it, own))
+        });
+        subject_listeners.filter(|it| !self.values.is_given_for(&it.name, name)).find(|it| {
+            stricter.holds(name, text.trim(), &self.in_force(it, mechanism, name).unwrap_or_default())
+        })
+    }
+
+    fn includes(&self, subject: Subject, listener: &Declared) -> bool {
+        match subject {
+            Subject::All => true,
+            Subject::Tls => listener.protocol.is_encrypted(),
+            // A member verifies the other nodes, too.
+            Subject::Verifying => {
+                let asks = self.in_force(listener, None, CLIENT_AUTH).is_some_and(|it| it != "none");
+                listener.protocol.is_encrypted() && (asks || self.is_member())
+            }
+            Subject::Login => listener.protocol.wants_login(),
+            Subject::Mechanism(mechanism) => self.offers(listener, mechanism),
         }
-        self.listeners
-            .iter()
-            .filter(|it| !it.is_controllers && subject.includes(it.protocol))
-            .find(|it| !self.values.is_given_for(&it.name, name) && !is(self.in_force(it, mechanism, name)))
+    }
+
+    fn offers(&self, listener: &Declared, mechanism: &str) -> bool {
+        listener.protocol.wants_login()
+            && self.in_force(listener, None, MECHANISMS).is_some_and(|all| contains(&all, mechanism))
+    }
+
+    fn is_member(&self) -> bool {
+        self.values.list("process.roles").is_some_and(|roles| roles == ["broker"])
     }
 
     fn in_force(&self, listener: &Declared, mechanism: Option<&str>, name: &str) -> Option<String> {
@@ -199,12 +253,22 @@ impl<'a> Restrictions<'a> {
         Some(own.problem(TRUST_MANAGER, message))
     }
 
+    /// Kafka's users have the JVM reject revoked certificates by a system property.
+    pub(super) fn revocation(&self, java: &JavaOptions) -> Option<Problem> {
+        java.property(CHECK_REVOCATION).filter(|it| it.eq_ignore_ascii_case("true"))?;
+        let Declared { name, .. } = self.listeners.iter().find(|it| self.includes(Subject::Verifying, it))?;
+        let message = format!(
+            "`-D{CHECK_REVOCATION}` would not be enforced: listener {name} does not check certificates for \
+             revocation; remove it"
+        );
+        Some(Problem { origin: Origin::Environment("KAFKA_OPTS".to_owned()), message })
+    }
+
     /// A member reaches its controllers in plaintext if their listener has no protocol.
     fn check_controller_protocol(&self, problems: &mut Vec<Problem>, warnings: &mut Vec<String>) {
         let values = self.values;
-        let is_member = values.list("process.roles").is_some_and(|roles| roles == ["broker"]);
         let Some(name) = listeners::controller_names(values).into_iter().next() else { return };
-        if !is_member || listeners::protocols(values).unwrap_or_default().contains_key(&name) {
+        if !self.is_member() || listeners::protocols(values).unwrap_or_default().contains_key(&name) {
             return;
         }
         let message = format!(
@@ -223,7 +287,7 @@ impl<'a> Restrictions<'a> {
     /// Settings for all listeners, of which none can apply them.
     fn check_general(&self, problems: &mut Vec<Problem>, warnings: &mut Vec<String>) {
         let values = self.values;
-        let none_is = |subject: Subject| !self.listeners.iter().any(|it| subject.includes(it.protocol));
+        let none_is = |subject: Subject| !self.listeners.iter().any(|it| self.includes(subject, it));
         if none_is(Subject::Tls) && values.text(CLIENT_AUTH).as_deref() != Some("none") {
             warnings.push(format!("ignored, no listener uses TLS: {CLIENT_AUTH}"));
         }

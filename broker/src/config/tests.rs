@@ -25,6 +25,7 @@ fn load_all(
         cpus: 2,
         host_name: "here",
         read: |_| Err("there are no files".to_owned()),
+        resolve: |_| None,
     })
 }
 

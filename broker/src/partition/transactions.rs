@@ -202,6 +202,7 @@ mod tests {
             cpus: 1,
             host_name: "here",
             read: |_| Err("there are no files".to_owned()),
+            resolve: |_| None,
         };
         let config = Config::load(&sources).unwrap();
         let nobody = Cluster {

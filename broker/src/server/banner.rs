@@ -64,6 +64,7 @@ mod tests {
             cpus: 2,
             host_name: "here",
             read: |_| Err("there are no files".to_owned()),
+            resolve: |_| None,
         };
         let config = Config::load(&sources).unwrap();
         text(&config, "machine   Linux\nreactor   ring\n", listening, Some(([127, 0, 0, 1], 80).into()))

@@ -107,6 +107,7 @@ fn configured(settings: Vec<String>, cores: usize) -> Result<Config, String> {
         cpus: cores,
         host_name: "simulated",
         read: |_| Err("there are no files".to_owned()),
+        resolve: |_| None,
     };
     Config::load(&sources).map_err(|error| error.to_string())
 }

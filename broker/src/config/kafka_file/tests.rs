@@ -14,6 +14,7 @@ fn load(content: &[u8], set: &[&str]) -> Result<Config, String> {
         cpus: 2,
         host_name: "here",
         read: |_| Err("there are no files".to_owned()),
+        resolve: |_| None,
     };
     Config::load(&sources).map_err(|error| error.to_string())
 }

@@ -28,8 +28,12 @@ fn load_with(file: &str, environment: &[&str], command_line: &CommandLine) -> Re
             Some("/secrets") => Ok(b"plain=geheim\nodd=a${b:c}".to_vec()),
             Some("/etc/kafka/secrets/credentials") => Ok(b"geheim\n".to_vec()),
             Some("/volume/meta.properties") => Ok(Vec::new()),
+            Some("/proc/self/mounts") => {
+                Ok(b"overlay / overlay rw 0 0\n/dev/vda /bitnami ext4 rw 0 0".to_vec())
+            }
             _ => Err("No such file".to_owned()),
         },
+        resolve: |path| Some(path.to_owned()),
     };
     Config::load(&sources).map_err(|error| error.to_string())
 }
@@ -64,7 +68,15 @@ fn restriction_that_would_not_be_enforced_refuses_the_start_from_every_source() 
         "principal.builder.class=org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
     for (base, name, text) in [
         (TLS, "listener.name.save.ssl.client.auth", "required"),
-        (TLS, "listener.name.ssl.ssl.truststore.location", "/t"),
+        (&format!("{TLS}ssl.client.auth=required"), "listener.name.ssl.ssl.truststore.location", "/t"),
+        (&format!("{TLS}ssl.client.auth=none"), "ssl.client.auht", "required"),
+        (TLS, "ssl.enabled.protocol", "TLSv1.3"),
+        (TLS, "listener.name.save.ssl.cipher.suites", "TLS_AES_256_GCM_SHA384"),
+        (SASL, "listener.name.save.sasl.enabled.mechanisms", "SCRAM-SHA-512"),
+        (SASL, "listener.name.save.scram-sha-256.connections.max.reauth.ms", "5"),
+        ("max.connections=9", "max.conections", "5"),
+        ("", "delete.topics.enable", "false"),
+        ("allow.everyone.if.no.acl.found=true", "allow.everyone.if.no.acls.found", "false"),
         (TLS, "listener.name.safe.plain.ssl.client.auth", "required"),
         (TLS, "listener.name.safe.ssl.client.auht", "required"),
         (TLS, "ssl.client.auht", "required"),
@@ -101,6 +113,13 @@ fn harmless_setting_without_effect_is_only_a_warning() {
     for (base, name, text) in [
         (TLS, "listener.name.save.ssl.client.auth", "none"),
         (TLS, "listener.name.save.ssl.keystore.location", "/other"),
+        (TLS, "listener.name.old.ssl.client.auth", "requested"),
+        (TLS, "listener.name.old.ssl.truststore.location", "/t"),
+        (TLS, "listener.name.old.ssl.enabled.protocols", "TLSv1.2,TLSv1.1"),
+        (SASL, "listener.name.old.sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256"),
+        (SASL, "listener.name.old.sasl.oauthbearer.expected.audience", "kafka"),
+        (SASL, "listener.name.old.plain.connections.max.reauth.ms", "5"),
+        ("max.connections=5", "listener.name.old.max.connections", "9"),
         (&required, "listener.name.old.ssl.client.auth", "required"),
         ("", "listener.name.old.ssl.client.auth", "required"),
         ("", "listener.name.plaintext.sasl.enabled.mechanisms", "PLAIN"),
@@ -204,6 +223,36 @@ fn kafka_variables_configure_the_image() {
     );
     assert!(load("", &[IMAGE, "KAFKA_ZOOKEEPER_CONNECT=z:1"], &[]).unwrap_err().contains("KRaft"));
     assert!(output(load("", &[IMAGE, "KAFKA_OTHER=geheim"], &[])).ends_with("passed over: KAFKA_OTHER"));
+}
+
+#[test]
+fn bitnami_variables_require_client_certificates() {
+    for variable in ["KAFKA_TLS_CLIENT_AUTH=required", "KAFKA_TLS_SAFE_CLIENT_AUTH=required"] {
+        let config = load(TLS, &[IMAGE, variable], &[]).unwrap();
+        assert_eq!(text_for(&config, "SAFE", "", "ssl.client.auth"), "required");
+    }
+    assert!(load(TLS, &[IMAGE, "KAFKA_TLS_SAVE_CLIENT_AUTH=required"], &[]).is_err());
+}
+
+#[test]
+fn empty_listeners_variable_counts_as_unset() {
+    let environment = [IMAGE, "KAFKA_LISTENERS=", "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://a:1"];
+    assert_eq!(load("", &environment, &[]).unwrap().listeners[0].to_string(), "PLAINTEXT://0.0.0.0:1");
+}
+
+#[test]
+fn revocation_check_of_the_jvm_is_refused_where_certificates_are_verified() {
+    let environment = ["KAFKA_OPTS=-Dcom.sun.net.ssl.checkRevocation=true"];
+    load(TLS, &environment, &[]).unwrap();
+    assert!(load(TLS, &environment, &["ssl.client.auth=required"]).unwrap_err().contains("revocation"));
+}
+
+#[test]
+fn volume_at_the_data_directory_of_another_image_earns_a_warning() {
+    let flags = CommandLine { defaults: vec!["log.dirs=/volume".to_owned()], ..CommandLine::default() };
+    let is_warned = |environment: &[&str]| output(load_with("", environment, &flags)).contains("at /bitnami");
+    assert!(is_warned(&[IMAGE]));
+    assert!(!is_warned(&[]) && !is_warned(&[IMAGE, "KAFKA_LOG_DIRS=/bitnami/kafka/data"]));
 }
 
 #[test]
