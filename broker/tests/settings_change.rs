@@ -12,15 +12,20 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
 use protocol::messages::{
     ApiVersionsRequest, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, CreateTopicsRequest,
     CreateTopicsResponse, DescribeConfigsRequest, DescribeConfigsResponse, FindCoordinatorRequest,
     FindCoordinatorResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, ProduceResponse, TxnOffsetCommitRequest,
+    TxnOffsetCommitResponse,
 };
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
-use wire::{Heard, Wire, batch_of, frame};
+use wire::{Heard, Wire, batch_of, frame, produce_request};
 
 #[path = "cli/process.rs"]
 mod commands;
@@ -282,6 +287,58 @@ fn beat(wire: &mut Wire, member: &str, epoch: i32) -> (i32, usize) {
 }
 
 #[test]
+fn verification_of_transactions_is_switched_while_running() {
+    let server = Server::start("settings-verification", &["--shards", "2"]);
+    let wire = &mut Wire::connect(server.address());
+    wire.create_topic("t", 1);
+    for key_type in [0, 1] {
+        let request = FindCoordinatorRequest { key: "x".to_owned(), key_type, ..Default::default() };
+        assert_eq!(wire.ask::<_, FindCoordinatorResponse>(3, &request).error_code, 0);
+    }
+    let id = Some("x".to_owned());
+    let init = InitProducerIdRequest {
+        transactional_id: id.clone(),
+        transaction_timeout_ms: 60_000,
+        ..Default::default()
+    };
+    let InitProducerIdResponse { error_code, producer_id, producer_epoch, .. } = wire.ask(3, &init);
+    assert_eq!(error_code, 0);
+    let header = BatchHeader {
+        transactional: true,
+        producer_id,
+        producer_epoch,
+        base_sequence: 0,
+        ..Default::default()
+    };
+    let mut batch = BatchBuilder::new(header);
+    batch.append(-1, None, Some(b"v"), &[]).unwrap();
+    let produce =
+        ProduceRequest { transactional_id: id, ..produce_request("t", 0, Some(&batch.build().unwrap()), -1) };
+    let partitions = vec![TxnOffsetCommitRequestPartition::default()];
+    let commit = TxnOffsetCommitRequest {
+        transactional_id: "x".to_owned(),
+        group_id: "x".to_owned(),
+        producer_id,
+        producer_epoch,
+        topics: vec![TxnOffsetCommitRequestTopic { name: "t".to_owned(), partitions, ..Default::default() }],
+        ..Default::default()
+    };
+    // Neither partition was added to the transaction.
+    let errors = |wire: &mut Wire| {
+        let produced: ProduceResponse = wire.ask(9, &produce);
+        let committed: TxnOffsetCommitResponse = wire.ask(3, &commit);
+        [
+            produced.responses[0].partition_responses[0].error_code,
+            committed.topics[0].partitions[0].error_code,
+        ]
+        .map(ErrorCode)
+    };
+    assert_eq!(errors(wire), [ErrorCode::INVALID_TXN_STATE; 2]);
+    alter(wire, BROKER, "", &[("transaction.partition.verification.enable", Some("false"))]);
+    assert_eq!(errors(wire), [ErrorCode::NONE; 2]);
+}
+
+#[test]
 fn group_that_waits_for_its_next_assignment_hears_that_it_need_not() {
     let arguments = ["--shards", "2", "--set", "group.consumer.assignment.interval.ms=15000"];
     let mut server = Server::start("settings-groups", &arguments);
@@ -488,4 +545,13 @@ fn audit_log_has_refusals_of_http_however_quiet_the_rest_is() {
         }
         thread::sleep(Duration::from_millis(50));
     }
+    for _ in 0..3 {
+        let mut stream = TcpStream::connect(http).unwrap();
+        // eve:y
+        stream.write_all(b"GET /metrics HTTP/1.0\r\nAuthorization: Basic ZXZlOnk=\r\n\r\n").unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        assert!(response.contains(" 401 "), "{response}");
+    }
+    assert_eq!(server.said().matches("login to HTTP refused").count(), 1, "{}", server.said());
 }
