@@ -21,7 +21,6 @@ use storage::format::BALLAST;
 use storage::log::{AppendError, Log, Offsets, Stamp};
 
 use crate::partition::records::ReadError;
-use crate::peer::PeerError;
 use crate::promise::{Promise, promise};
 
 pub(crate) mod active;
@@ -133,8 +132,6 @@ pub(crate) enum ControllerError {
     Closed,
     #[error("this broker cannot register with the cluster: {0}")]
     Registration(String),
-    #[error("no controller decides: {0}")]
-    Unheard(#[from] PeerError),
     #[error("only the cluster's controllers decide this: {0}")]
     Forwarded(String),
     #[error("{} {}", .0.code.name(), .0.message.as_deref().unwrap_or(""))]

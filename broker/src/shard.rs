@@ -54,6 +54,7 @@ mod logins;
 pub(crate) mod mailbox;
 pub(crate) mod member;
 pub(crate) mod moves;
+mod new_replicas;
 pub(crate) mod offsets;
 pub(crate) mod partitions;
 pub(crate) mod placement;
@@ -91,6 +92,7 @@ use keys::Keys;
 use mailbox::Mailbox;
 use member::Member;
 use moves::Moves;
+use new_replicas::NewReplicas;
 pub(crate) use placement::PartitionId;
 use producer_ids::ProducerIds;
 use quotas::Quotas;
@@ -165,6 +167,7 @@ pub(crate) struct Shard {
     /// Clients of this core that push their metrics.
     pub(crate) telemetry: RefCell<Telemetry>,
     moves: Moves,
+    new_replicas: NewReplicas,
     audit: Rc<Audit>,
     auto_creation: AutoCreation,
     /// When the catalogues were last written.
@@ -235,6 +238,7 @@ impl Shard {
             cleaning: Cleaning::new(config.live.log_cleaner),
             telemetry: RefCell::default(),
             moves: Moves::default(),
+            new_replicas: NewReplicas::default(),
             audit: Rc::default(),
             auto_creation: AutoCreation::default(),
             checkpointed_ns: Cell::new(host.now_ns()),

@@ -202,6 +202,7 @@ impl Shard {
             gone.extend(self.take_out_reassigned(record));
             gone.extend(self.apply_one(record, *at));
             self.follow_record(record);
+            self.new_replicas.note(self, record);
             changed.note(record);
         }
         self.follow(&changed);

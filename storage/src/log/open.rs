@@ -24,7 +24,7 @@ impl Log {
     /// entry spares the reading of what lies below its recovery point. An entry without segments but with a
     /// recovery offset, a log start, or both, stands for Kafka's checkpoint files.
     ///
-    /// A log that never had an append has no file and no folder.
+    /// A log that never had an append has no file and no folder, unless [`Self::create_directory`] is called.
     pub fn open(
         disk: Rc<dyn Disk>,
         dir: LogDir,

@@ -62,6 +62,21 @@ impl Log {
         })
     }
 
+    /// Creates the log's directory and its `partition.metadata` ahead of the first append, which otherwise does so.
+    /// It counts as upkeep, so closing, truncating and deleting wait for it.
+    pub async fn create_directory(&self) -> Result<(), Error> {
+        self.waiting.until(|| !self.state.borrow().is_in_upkeep).await;
+        let is_wanted = |state: &State| {
+            !state.has_folder && state.fence.is_none() && !state.is_ending && !state.is_truncating
+        };
+        if !is_wanted(&self.state.borrow()) {
+            return Ok(());
+        }
+        let _upkeep = Turn::begin(self);
+        let _files = self.take_turn().await;
+        self.create_folder(&self.dir.folder()).await
+    }
+
     async fn do_all_jobs(&self) {
         let _turn = Turn::begin(self);
         loop {

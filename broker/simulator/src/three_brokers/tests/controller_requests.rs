@@ -203,3 +203,32 @@ fn producers_get_ids_from_stock_without_a_controller_and_then_a_quick_error() {
     let response: InitProducerIdResponse = run.ask(0, 4, request);
     assert!(response.error_code == 0 && !ids.contains(&response.producer_id), "{response:?}");
 }
+
+#[test]
+fn a_new_replica_has_its_directory_before_the_first_append_and_until_its_deletion() {
+    for seed in 0..20 {
+        let mut run = Run::started_with(seed, &[]);
+        let with_directory = |run: &Run, name: &str| {
+            let path = format!("{name}-0/partition.metadata");
+            run.nodes.iter().filter(|node| node.disk.contents(&path).is_some()).count()
+        };
+        let delete = |run: &Run, name| {
+            assert_eq!(
+                run.ask::<_, DeleteTopicsResponse>(0, 5, deletion(name, 3000)).responses[0].error_code,
+                0
+            );
+        };
+        run.create_by_client("empty");
+        // Deleted while its directory is being created.
+        run.create_by_client("brief");
+        delete(&run, "brief");
+        run.world.run_for(Duration::from_secs(2));
+        assert_eq!(["empty", "brief"].map(|name| with_directory(&run, name)), [1, 0], "seed {seed}");
+        run.nodes.iter_mut().for_each(|node| node.crash(Crash::PowerCut));
+        run.wait_for_all();
+        assert_eq!(with_directory(&run, "empty"), 1, "seed {seed}");
+        delete(&run, "empty");
+        run.world.run_for(Duration::from_secs(2));
+        assert_eq!(with_directory(&run, "empty"), 0, "seed {seed}");
+    }
+}

@@ -1,0 +1,62 @@
+//! Kafka: a replica has its directory from its assignment on, and operators look for it there. So a member creates
+//! it without waiting for the first append: in the background, one at a time on each core. If that fails, the first
+//! append creates it.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use cluster::metadata::MetadataRecord;
+use reactor::host;
+use storage::disk::Class;
+
+use super::{PartitionId, Shard};
+
+/// This core's replicas whose directory is yet to be created.
+#[derive(Default)]
+pub(super) struct NewReplicas {
+    pending: RefCell<BTreeSet<PartitionId>>,
+    is_creating: Cell<bool>,
+}
+
+impl NewReplicas {
+    /// A record that may assign a replica to this broker was just applied.
+    pub(super) fn note(&self, shard: &Rc<Shard>, record: &MetadataRecord) {
+        let (topic, index) = match record {
+            MetadataRecord::Partition(it) => (it.topic_id, it.partition_id),
+            MetadataRecord::PartitionChange(it) if it.replicas.is_some() => (it.topic_id, it.partition_id),
+            _ => return,
+        };
+        let id = PartitionId { topic, index };
+        let is_serving_member = shard.config.membership.is_some() && shard.has_replicas.get();
+        if !is_serving_member || shard.owner(id) != shard.core || !shard.has_replica(id) {
+            return;
+        }
+        self.pending.borrow_mut().insert(id);
+        if !self.is_creating.replace(true) {
+            host().spawn(Class::Background, Box::pin(create_directories(shard.clone())));
+        }
+    }
+
+    fn next(&self) -> Option<PartitionId> {
+        self.pending.borrow_mut().pop_first()
+    }
+}
+
+async fn create_directories(shard: Rc<Shard>) {
+    while let Some(id) = shard.new_replicas.next().filter(|_| !shard.is_closing()) {
+        // It may have been deleted or moved away meanwhile.
+        let Ok(partition) = shard.partition(id) else { continue };
+        if partition.home().is_full.get() {
+            continue;
+        }
+        let Ok(log) = partition.opened().await else { continue };
+        if let Err(error) = log.create_directory().await {
+            tracing::debug!(partition = %partition.dir(), %error, "failed to create a new replica's directory");
+        }
+        // An append may have left work while the log was busy.
+        partition.upkeep(&log);
+        host().breathe().await;
+    }
+    shard.new_replicas.is_creating.set(false);
+}
