@@ -184,7 +184,11 @@ fn a_value_is_not_compacted_away_for_one_that_others_lack() {
 #[test]
 fn a_new_replica_is_copied_at_the_rate_that_either_side_is_held_to() {
     for (seed, side) in (0..6).zip(["leader", "follower"].into_iter().cycle()) {
-        let run = Run::whole(seed, &[(&format!("{side}.replication.throttled.replicas"), "*")]);
+        // The records have no timestamps: retention would delete them while they are copied.
+        let run = Run::whole(
+            seed,
+            &[(&format!("{side}.replication.throttled.replicas"), "*"), ("retention.ms", "-1")],
+        );
         let rate = MetadataRecord::Config(ConfigRecord {
             resource_type: ResourceKind::Broker as i8,
             resource_name: String::new(),
