@@ -5,6 +5,9 @@ use std::process::ExitCode;
 
 use simulator::{single_broker, three_brokers};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const USAGE: &str = "usage: simulator single|three HOW MANY [FIRST SEED]
   cargo run -p simulator -- single 1000     # a thousand runs of a single broker
   cargo run -p simulator -- three 1 17      # number 17 with three brokers, told aloud";

@@ -86,7 +86,8 @@ impl Run {
     /// Sometimes for long enough that the broker has to act.
     fn fill_disk(&mut self, at: usize) {
         self.world.tell(format_args!("the disk of broker {} is full", at + 1));
-        self.nodes[at].disk.set_capacity(0);
+        // A size of zero is one that the broker takes for unknown: it learns of the shortage only from failed writes.
+        self.nodes[at].disk.set_capacity([0, 4096, 4096][self.random.below(3) as usize]);
         if self.random.one_in(3) {
             self.world.run_for(Duration::from_millis(self.random.below(10_000)));
         }
