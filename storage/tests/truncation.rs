@@ -146,7 +146,7 @@ fn who_waits_for_what_goes_hears_it_and_who_waits_for_more_goes_on_waiting() {
 #[test]
 fn saved_start_survives_a_crash_until_the_log_is_cut_below_it() {
     // Where the log is cut, and where it then starts.
-    for (cut, start) in [(40, 15), (20, 15), (15, 0), (4, 4)] {
+    for (cut, start) in [(40, 15), (20, 15), (15, 14), (4, 4)] {
         let world = World::with(cut as u64, LogConfig::default());
         let (log, _) = filled(&world, 20);
         log.delete_before(15, NOW_MS).unwrap();
