@@ -47,6 +47,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: of {{ $value }} partitions not all replicas are in sync"
 
+      - alert: MillstreamReplicasStuck
+        expr: sum by (instance) (millstream_stuck_replicas) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} replicas cannot fetch from their leaders"
+
       # Half a second is a hundred times what a sound disk takes.
       - alert: MillstreamDiskSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(millstream_flush_seconds_bucket[5m]))) > 0.5

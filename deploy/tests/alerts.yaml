@@ -18,6 +18,8 @@ tests:
       - {series: 'millstream_under_min_isr_partitions{instance="b", core="0"}', values: 0x59 2x420}
       - {series: 'millstream_under_replicated_partitions{instance="a", core="0"}', values: 0x59 1x5 0x415}
       - {series: 'millstream_under_replicated_partitions{instance="b", core="0"}', values: 0x59 4x420}
+      - {series: 'millstream_stuck_replicas{instance="a", core="0"}', values: 0x59 1x2 0x418}
+      - {series: 'millstream_stuck_replicas{instance="b", core="0"}', values: 0x59 3x420}
       - {series: 'millstream_flush_seconds_bucket{instance="a", core="0", le="0.5"}', values: 0+100x480}
       - {series: 'millstream_flush_seconds_bucket{instance="a", core="0", le="1.0"}', values: 0+100x480}
       - {series: 'millstream_flush_seconds_bucket{instance="a", core="0", le="+Inf"}', values: 0+100x480}
@@ -80,6 +82,12 @@ tests:
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
             exp_annotations: {summary: "b: of 4 partitions not all replicas are in sync"}
+      - {alertname: MillstreamReplicasStuck, eval_time: 62m, exp_alerts: []}
+      - alertname: MillstreamReplicasStuck
+        eval_time: 67m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations: {summary: "b: 3 replicas cannot fetch from their leaders"}
       - {alertname: MillstreamDiskSlow, eval_time: 8m, exp_alerts: []}
       - alertname: MillstreamDiskSlow
         eval_time: 20m
