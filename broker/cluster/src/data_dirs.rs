@@ -159,26 +159,25 @@ pub fn unclear(dirs: &[DataDir], image: &Image, node_id: i32) -> Vec<(usize, usi
 /// Judges the directories of `log.dirs`, in which [`unclear`] folders have been read. `Err` says why the broker must not
 /// start, and what to do.
 pub fn judge(dirs: &[DataDir], image: &Image, node_id: i32) -> Result<Judgement, String> {
-    let unused = dirs.iter().filter(|dir| !dir.was_used && dir.folders.is_empty());
-    Judge::run(dirs, image, node_id, &unused.filter_map(|dir| dir.id).collect::<Vec<_>>())
+    Judge::run(dirs, image, node_id, false)
 }
 
 struct Judge<'a> {
     dirs: &'a [DataDir],
     image: &'a Image,
     node_id: i32,
+    is_member: bool,
     /// The directory in which a partition's folder lies.
     places: HashMap<(Uuid, i32), usize>,
     found: Judgement,
 }
 
 impl<'a> Judge<'a> {
-    /// `new_dirs` get the replicas of missing directories that other brokers have in sync.
     fn run(
         dirs: &'a [DataDir],
         image: &'a Image,
         node_id: i32,
-        new_dirs: &[Uuid],
+        is_member: bool,
     ) -> Result<Judgement, String> {
         if let Some(used) = dirs.iter().find(|dir| image.brokers.is_empty() && dir.has_partitions()) {
             // Its folder may be a mount point, too.
@@ -188,10 +187,11 @@ impl<'a> Judge<'a> {
                 used.path
             ));
         }
-        let mut judge = Self { dirs, image, node_id, places: HashMap::new(), found: Judgement::default() };
+        let mut judge =
+            Self { dirs, image, node_id, is_member, places: HashMap::new(), found: Judgement::default() };
         judge.find_places()?;
         judge.identify()?;
-        judge.assign(new_dirs);
+        judge.assign();
         Ok(judge.found)
     }
 
@@ -320,6 +320,14 @@ impl<'a> Judge<'a> {
                      millstream format {path} --cluster-id {cluster} --node-id {node}"
                 );
             }
+            // Under the old id its empty replicas could be elected.
+            Some(id) if self.is_member => {
+                return format!(
+                    "data directory {path} is not formatted, and directory {id} is missing: {path} may be the empty \
+                     mount point of its disk. Mount the disk; or, if it was replaced, have its replicas copied from \
+                     other brokers: millstream format {path} --cluster-id {cluster} --node-id {node}"
+                );
+            }
             Some(id) => (format!("directory {id} is missing"), format!(" --directory-id {id}")),
             None => ("some partitions have no folder".to_owned(), String::new()),
         };
@@ -332,9 +340,13 @@ impl<'a> Judge<'a> {
     }
 
     /// Compares where each partition lies, or belongs, with what the metadata says.
-    fn assign(&mut self, new_dirs: &[Uuid]) {
+    fn assign(&mut self) {
         let mut counts: BTreeMap<Uuid, usize> = self.found.ids.iter().map(|id| (*id, 0)).collect();
         let (mut unplaced, mut missed) = (Vec::new(), BTreeSet::new());
+        // A member recreates lost replicas while it runs, with more care.
+        let unused =
+            self.dirs.iter().filter(|dir| !self.is_member && !dir.was_used && dir.folders.is_empty());
+        let new_dirs: Vec<Uuid> = unused.filter_map(|dir| dir.id).collect();
         let is_only = self.found.ids.len() == 1 && self.found.missing.is_empty();
         for (topic_id, it, said) in self.replicas() {
             let place = self.places.get(&(topic_id, it.index)).map(|at| self.found.ids[*at]);

@@ -83,8 +83,10 @@ pub(crate) struct Home {
     pub(crate) was_in_order: Cell<bool>,
     /// Some log was read to find its end. Not to be done again if the broker is killed again at once.
     pub(crate) recovered: Cell<bool>,
-    /// About catalogues that cannot be written.
-    pub(crate) catalogue_lines: LogLimit,
+    /// On core 0: the last write of their file failed.
+    pub(crate) has_unsaved_high_watermarks: Cell<bool>,
+    /// About catalogues and checkpoint files that cannot be written.
+    pub(crate) checkpoint_lines: LogLimit,
     /// Of the next catalogue file.
     pub(crate) sequence: Cell<u64>,
     /// Free space is under the reserve: appends are refused, everything else goes on.
@@ -138,7 +140,8 @@ impl Home {
             changed: Cell::new(false),
             was_in_order: Cell::new(false),
             recovered: Cell::new(false),
-            catalogue_lines: LogLimit::default(),
+            has_unsaved_high_watermarks: Cell::new(false),
+            checkpoint_lines: LogLimit::default(),
             sequence: Cell::new(0),
             is_full: Rc::default(),
             full_since_ns: Cell::new(None),

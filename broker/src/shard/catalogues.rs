@@ -200,7 +200,7 @@ impl Shard {
                 && !home.fails().await
             {
                 home.changed.set(true);
-                if home.catalogue_lines.admit(host().now_ns()).is_some() {
+                if home.checkpoint_lines.admit(host().now_ns()).is_some() {
                     tracing::warn!(%error, "catalogue cannot be written");
                 }
             }

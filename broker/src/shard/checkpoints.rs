@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use reactor::host;
 use storage::Error;
 use storage::catalogue::Entry;
 use storage::checkpoint::{PartitionOffset, parse_offsets, print_offsets, read_whole, write_atomically};
@@ -120,10 +121,13 @@ impl Shard {
         });
         let told = told.await;
         for (at, home) in self.homes.iter().enumerate() {
-            if told.iter().any(|core| core[at].0) {
+            if home.has_unsaved_high_watermarks.get() || told.iter().any(|core| core[at].0) {
                 let all: Vec<PartitionOffset> = told.iter().flat_map(|core| core[at].1.clone()).collect();
                 let written = write_atomically(&*home.disk, HIGH_WATERMARKS, print_offsets(&all)).await;
-                if let Err(error) = written {
+                home.has_unsaved_high_watermarks.set(written.is_err());
+                if let Err(error) = written
+                    && home.checkpoint_lines.admit(host().now_ns()).is_some()
+                {
                     tracing::warn!(%error, "replication-offset-checkpoint cannot be written");
                 }
             }

@@ -85,7 +85,7 @@ pub fn judge(dirs: &[DataDir], image: &Image, node_id: i32) -> Result<Judgement,
     for (at, of) in superseded(dirs, image, node_id) {
         current[at].folders[of].owner = Owner::Unknown;
     }
-    let mut judged = Judge::run(&current, image, node_id, &[])?;
+    let mut judged = Judge::run(&current, image, node_id, true)?;
     for assignment in &mut judged.assignments {
         let partition =
             image.topics.by_id(assignment.topic_id).and_then(|it| it.partition(assignment.partition));

@@ -18,7 +18,15 @@ const OTHER: Uuid = Uuid::from_u64_pair(1, 0xd);
 
 fn partition(leader: i32, isr: &[i32], directories: [Uuid; 2]) -> PartitionRecord {
     let (replicas, isr, directories) = (vec![NODE, 2], isr.to_vec(), directories.to_vec());
-    PartitionRecord { topic_id: TOPIC, replicas, isr, leader, directories, ..PartitionRecord::default() }
+    PartitionRecord {
+        topic_id: TOPIC,
+        partition_id: 0,
+        replicas,
+        isr,
+        leader,
+        directories,
+        ..PartitionRecord::default()
+    }
 }
 
 fn history(partition: PartitionRecord) -> Vec<MetadataRecord> {
@@ -122,6 +130,7 @@ fn a_replica_is_void_from_its_removal_until_it_is_in_sync_again() {
     let change = |replicas: &[i32], isr: &[i32]| {
         MetadataRecord::PartitionChange(PartitionChangeRecord {
             topic_id: TOPIC,
+            partition_id: 0,
             replicas: Some(replicas.to_vec()),
             isr: Some(isr.to_vec()),
             ..PartitionChangeRecord::default()
@@ -162,4 +171,12 @@ fn a_new_replica_goes_where_the_fewest_are_unless_that_disk_is_full() {
         choose(&image, NODE, [first, Candidate { directory: B, is_full, placed }].into_iter())
     };
     assert_eq!([chosen(false, 0), chosen(false, 2), chosen(true, 0)], [Some(B), Some(A), Some(A)]);
+}
+
+#[test]
+fn a_replaced_disk_is_not_told_to_take_the_old_directory_id() {
+    let image = image(&history(partition(2, &[2], [B, OTHER])));
+    let empty = DataDir { path: "new".to_owned(), ..DataDir::default() };
+    let why = judge(&[dir(A, false), empty], &image, NODE).unwrap_err();
+    assert!(why.ends_with("millstream format new --cluster-id cluster --node-id 1"), "{why}");
 }

@@ -1,9 +1,10 @@
-//! A member's disk is replaced, full, or holds what is no longer its own.
+//! A member's disk is replaced, full, or holds what is no longer its own; or its metadata does not come.
 
 use cluster::metadata::Partition;
 use protocol::records::batch::batches;
 use storage::format::METADATA_LOG;
 
+use super::followers::{count, logged};
 use super::*;
 use crate::stored_log::StoredLog;
 
@@ -219,5 +220,26 @@ fn a_start_without_controllers_ends_after_the_registration_timeout() {
         run.pass(7);
         run.look_after_all();
         assert_eq!(run.nodes[0].is_running(), is_running);
+    }
+}
+
+#[test]
+fn a_lost_controller_and_the_fencing_that_follows_are_logged_sparingly() {
+    let mut run = Run::written(1);
+    let lines = logged(|| {
+        run.world.cut(run.nodes[2].address.ip(), controller::ADDRESS.ip());
+        run.pass(50);
+        run.heal();
+        run.pass(20);
+    });
+    for (parts, expected) in [
+        (&["WARN", "failed to fetch metadata", "10.0.2.1:9093"][..], 2),
+        (&["WARN", "heartbeats to the controller fail"], 2),
+        (&["INFO", "fetching metadata from the controllers works again"], 1),
+        (&["INFO", "heartbeats to the controller work again"], 1),
+        (&["WARN", "has fenced this broker"], 1),
+        (&["INFO", "unfenced again"], 1),
+    ] {
+        assert_eq!(count(&lines, parts), expected, "{parts:?} in {lines}");
     }
 }

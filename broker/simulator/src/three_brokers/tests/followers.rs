@@ -280,7 +280,7 @@ impl io::Write for Lines {
 }
 
 /// What is logged at INFO and above during the work.
-fn logged(work: impl FnOnce()) -> String {
+pub(super) fn logged(work: impl FnOnce()) -> String {
     // With a single subscriber, tracing lets the first thread to reach a call site disable it for all.
     let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let lines = Lines::default();
@@ -291,7 +291,7 @@ fn logged(work: impl FnOnce()) -> String {
     String::from_utf8(lines.0.lock().unwrap().clone()).unwrap()
 }
 
-fn count(lines: &str, parts: &[&str]) -> usize {
+pub(super) fn count(lines: &str, parts: &[&str]) -> usize {
     lines.lines().filter(|line| parts.iter().all(|part| line.contains(part))).count()
 }
 
