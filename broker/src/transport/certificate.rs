@@ -13,7 +13,7 @@ use x509_parser::signature_algorithm::SignatureAlgorithm;
 use x509_parser::x509::X509Version;
 
 use super::libcrypto::{X509, oid_name};
-use super::subject::distinguished_name;
+use super::subject::{common_name, distinguished_name};
 
 pub(super) struct Certificate {
     pub(super) der: CertificateDer<'static>,
@@ -77,12 +77,21 @@ impl Certificate {
         self.fields().version() != X509Version::V3
     }
 
+    pub(super) fn is_self_issued(&self) -> bool {
+        self.x509.names_as_issuer(&self.x509)
+    }
+
+    /// False for a name that no host can match, such as `John Q. Public`.
+    pub(super) fn common_name_may_be_host(&self) -> bool {
+        common_name(self.fields().subject()).is_some_and(|it| it.bytes().all(|byte| byte.is_ascii_graphic()))
+    }
+
     /// Whether it may sign certificates.
     pub(super) fn check_authority(&self) -> Result<(), String> {
         let fields = self.fields();
         if self.is_before_version_3() {
             // Java lets every trusted certificate of version 1 sign, even one that a CA issued to a client.
-            if !self.x509.names_as_issuer(&self.x509) || !self.x509.is_signed_by(&self.x509) {
+            if !self.is_self_issued() || !self.x509.is_signed_by(&self.x509) {
                 return Err(format!("{self} is not a CA: it is of X.509 version 1 and not self-signed"));
             }
         } else if !fields.is_ca() {
@@ -92,6 +101,19 @@ impl Certificate {
             return Err(format!("{self} may not sign certificates: its keyUsage lacks keyCertSign"));
         }
         Ok(())
+    }
+
+    /// `below`: the CAs between it and the leaf.
+    pub(super) fn check_path_length(&self, below: &[&Self]) -> Result<(), String> {
+        let limit =
+            self.fields().basic_constraints().ok().flatten().and_then(|it| it.value.path_len_constraint);
+        let length = below.iter().filter(|it| !it.is_self_issued()).count();
+        match limit {
+            Some(limit) if length > limit as usize => Err(format!(
+                "path length constraint exceeded: {self} allows {limit} CAs below it, not {length}"
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Whether its key may sign a handshake. Every supported key exchange needs that.
@@ -147,8 +169,8 @@ impl Certificate {
             return Ok(());
         }
         Err(format!(
-            "{self} is signed with {}, which is not supported: have it signed again with SHA-256 or better \
-             (`openssl x509 -req -sha256`)",
+            "{self} is signed with {}, which is not supported: have it signed again with SHA-256, SHA-384 \
+             or SHA-512 (`openssl x509 -req -sha256`)",
             algorithm_name(&oid)
         ))
     }
@@ -189,6 +211,10 @@ impl Certificate {
 
     pub(super) fn has_name_constraints(&self) -> bool {
         !matches!(self.fields().name_constraints(), Ok(None))
+    }
+
+    pub(super) fn has_policy_constraints(&self) -> bool {
+        !matches!(self.fields().policy_constraints(), Ok(None))
     }
 
     pub(super) fn constrains_dns_names(&self) -> bool {

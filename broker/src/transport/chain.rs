@@ -117,10 +117,16 @@ impl<'a> Search<'a> {
 
     /// The rules that path validation leaves to its caller.
     fn check_issuers(&self, path: &[&Certificate]) -> Result<(), String> {
-        for link in path.windows(2) {
-            link[1].check_authority()?;
-            link[1].check_issuer_key()?;
-            link[0].check_signature_algorithm()?;
+        for (at, issuer) in path.iter().enumerate().skip(1) {
+            // Order: `check_authority` may verify a signature, with a key whose size a peer chose.
+            issuer.check_issuer_key()?;
+            issuer.check_authority()?;
+            path[at - 1].check_signature_algorithm()?;
+            // AWS-LC skips the limit of a self-issued intermediate, webpki that of an anchor. As in Java, a
+            // root's does not count.
+            if at + 1 < path.len() || !issuer.is_self_issued() {
+                issuer.check_path_length(&path[1..at])?;
+            }
         }
         path[1..path.len() - 1].iter().try_for_each(|it| it.check_extended_key_usage(self.store.purpose))
     }
@@ -130,7 +136,8 @@ impl<'a> Search<'a> {
             unreachable!("a path has a leaf and an anchor")
         };
         let intermediates: Vec<_> = intermediates.iter().map(|it| &it.x509).collect();
-        let validated = match leaf.x509.validate_path(&intermediates, &anchor.x509, self.now_s) {
+        let is_host = leaf.common_name_may_be_host();
+        let validated = match leaf.x509.validate_path(&intermediates, &anchor.x509, self.now_s, is_host) {
             // People give a CA and its certificates the same subject. Java accepts that; AWS-LC takes the
             // leaf for self-signed. The signature is all that is left to check against such an anchor.
             Err(error)
@@ -139,7 +146,7 @@ impl<'a> Search<'a> {
                     && !anchor.has_name_constraints()
                     && leaf.x509.is_signed_by(&anchor.x509) =>
             {
-                leaf.x509.validate_path(&[], &leaf.x509, self.now_s)
+                leaf.x509.validate_path(&[], &leaf.x509, self.now_s, is_host)
             }
             Err(error) if error.is_about_form() && self.is_valid_for_webpki(path) => Ok(()),
             validated => validated,
@@ -151,9 +158,14 @@ impl<'a> Search<'a> {
     }
 
     /// AWS-LC gives up on harmless slips that are common, such as `CA:FALSE,pathlen:0`. webpki validates such
-    /// a path, unless it has name constraints: it would not apply those to a host in the common name.
+    /// a path, unless it has constraints that webpki skips: on policies, or on a host in the common name.
     fn is_valid_for_webpki(&self, path: &[&Certificate]) -> bool {
         let [leaf, intermediates @ .., anchor] = path else { return false };
+        if path.iter().any(|it| it.has_name_constraints())
+            || intermediates.iter().any(|it| it.has_policy_constraints())
+        {
+            return false;
+        }
         let (Ok(leaf), Ok(anchor)) =
             (EndEntityCert::try_from(&leaf.der), anchor_from_trusted_cert(&anchor.der))
         else {
@@ -166,7 +178,6 @@ impl<'a> Search<'a> {
             Purpose::Client => KeyUsage::client_auth(),
             Purpose::Server => KeyUsage::server_auth(),
         };
-        path.iter().all(|it| !it.has_name_constraints())
-            && leaf.verify_for_usage(algorithms, &[anchor], &intermediates, now, usage, None, None).is_ok()
+        leaf.verify_for_usage(algorithms, &[anchor], &intermediates, now, usage, None, None).is_ok()
     }
 }

@@ -1,7 +1,7 @@
 //! The parts of AWS-LC that its Rust binding leaves out: X.509 path validation, and older formats of keys.
 #![allow(unsafe_code, reason = "a C library; each call has its proof beside it")]
 
-use std::ffi::{CStr, CString, c_char, c_int, c_long, c_ulong};
+use std::ffi::{CStr, CString, c_char, c_int, c_long, c_uint, c_ulong};
 use std::mem::MaybeUninit;
 use std::ptr::{NonNull, null_mut};
 
@@ -75,16 +75,19 @@ impl X509 {
 
     /// Validates the path from this certificate to `anchor` by RFC 5280: signatures, validity periods, basic
     /// and name constraints, policies, critical extensions. It accepts weak algorithms and any purpose.
+    /// `common_name_is_host`: whether constraints on DNS names apply to it if there is no DNS name.
     pub(super) fn validate_path(
         &self,
         intermediates: &[&Self],
         anchor: &Self,
         now_s: i64,
+        common_name_is_host: bool,
     ) -> Result<(), PathError> {
         const FLAGS: c_ulong = (lc::X509_V_FLAG_PARTIAL_CHAIN | lc::X509_V_FLAG_POLICY_CHECK) as c_ulong;
         // SAFETY: each object is new and paired with its own destructor. The store takes a reference to the
         // anchor. The stack only borrows the intermediates, and `OPENSSL_sk_free` leaves elements alone. The
-        // context borrows store, stack and leaf; it is declared last, so it is dropped first.
+        // context borrows store, stack and leaf; it is declared last, so it is dropped first. Once it is
+        // initialized, it owns parameters of its own.
         unsafe {
             let store = Owned::new(lc::X509_STORE_new(), lc::X509_STORE_free).expect(ALLOCATES);
             let stack = Owned::new(lc::OPENSSL_sk_new_null(), lc::OPENSSL_sk_free).expect(ALLOCATES);
@@ -96,6 +99,13 @@ impl X509 {
                 return Err(PathError { code: lc::X509_V_ERR_UNSPECIFIED, depth: 0 });
             }
             lc::X509_STORE_CTX_set_flags(context.get(), FLAGS);
+            if !common_name_is_host {
+                let parameters = lc::X509_STORE_CTX_get0_param(context.get());
+                lc::X509_VERIFY_PARAM_set_hostflags(
+                    parameters,
+                    lc::X509_CHECK_FLAG_NEVER_CHECK_SUBJECT as c_uint,
+                );
+            }
             lc::X509_STORE_CTX_set_time_posix(context.get(), 0, now_s);
             lc::X509_STORE_CTX_set_verify_cb(context.get(), Some(excuse_anchor));
             if lc::X509_verify_cert(context.get()) == 1 {
@@ -134,7 +144,9 @@ impl PathError {
     pub(super) fn is_about_form(&self) -> bool {
         matches!(
             self.code,
-            lc::X509_V_ERR_INVALID_EXTENSION | lc::X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY
+            lc::X509_V_ERR_INVALID_EXTENSION
+                | lc::X509_V_ERR_INVALID_POLICY_EXTENSION
+                | lc::X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY
         )
     }
 

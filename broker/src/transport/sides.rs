@@ -79,18 +79,25 @@ pub(crate) fn trust_warnings(settings: &SslSettings) -> Result<Vec<String>, Stor
     if settings.client_auth == ClientAuth::None {
         return Ok(Vec::new());
     }
-    let warning = |it: &Certificate| {
-        match it.check_issuer_key() {
-        Err(why) => Some(why),
-        Ok(()) => (it.is_before_version_3() && it.check_authority().is_ok()).then(|| {
-            format!(
-                "{it} is self-signed and of X.509 version 1, so it counts as a CA and can sign for any user: if \
-                 it is a client's, replace it with one that has basicConstraints=CA:FALSE"
-            )
-        }),
-    }
+    let trusted = trusted(settings, Purpose::Client)?.unwrap_or_default();
+    Ok(trusted.iter().enumerate().filter_map(|(index, der)| trust_warning(index + 1, der)).collect())
+}
+
+fn trust_warning(number: usize, der: &[u8]) -> Option<String> {
+    let Some(certificate) = Certificate::parse(der) else {
+        return Some(format!(
+            "certificate number {number} is malformed and is ignored: replace or remove it"
+        ));
     };
-    Ok(trusted_clients(settings)?.certificates().iter().filter_map(warning).collect())
+    if let Err(why) = certificate.check_issuer_key() {
+        return Some(why);
+    }
+    (certificate.is_before_version_3() && certificate.check_authority().is_ok()).then(|| {
+        format!(
+            "{certificate} is self-signed and of X.509 version 1, so it counts as a CA and can sign for any \
+             user: if it is a client's, replace it with one that has basicConstraints=CA:FALSE"
+        )
+    })
 }
 
 /// Nobody looks at the certificate of a session that is resumed, and each one brings a ticket for the next: a certificate would

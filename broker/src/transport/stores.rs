@@ -221,7 +221,7 @@ fn certified(
         own.ok_or_else(|| explain(format!("its private key does not belong to {leaf} or any other in it")))?;
     let mut chain = vec![certificates.remove(own)];
     while let Some(last) = chain.last()
-        && let Some(issuer) = certificates.iter().position(|it| last.x509.names_as_issuer(&it.x509))
+        && let Some(issuer) = issuer_of(last, &certificates)
     {
         let issuer = certificates.remove(issuer);
         if chain.iter().all(|it| it.der != issuer.der) {
@@ -232,6 +232,13 @@ fn certified(
         chain.append(&mut certificates);
     }
     Ok(CertifiedKey::new(chain.into_iter().map(|it| it.der).collect(), key))
+}
+
+/// A store may hold a CA and its successor of the same name, so the signature decides if it can.
+fn issuer_of(certificate: &Certificate, candidates: &[Certificate]) -> Option<usize> {
+    let is_named = |it: &Certificate| certificate.x509.names_as_issuer(&it.x509);
+    let signer = candidates.iter().position(|it| is_named(it) && certificate.x509.is_signed_by(&it.x509));
+    signer.or_else(|| candidates.iter().position(is_named))
 }
 
 #[cfg(test)]

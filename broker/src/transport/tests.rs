@@ -119,6 +119,7 @@ fn certificates_that_java_accepts_are_accepted() {
         ("ed25519", "root", ACCEPTED),
         ("in_mill", "root", ACCEPTED),
         ("in_mill", "mill", ACCEPTED),
+        ("person", "root", ACCEPTED),
         ("no_signature", "no_signature", ACCEPTED),
         ("keytool_ec.jks", "keytool_ec.jks", ACCEPTED),
     ]);
@@ -129,6 +130,7 @@ fn harmless_slips_in_extensions_are_tolerated() {
     check_both_sides(&[
         ("sloppy_path_length", "sloppy_root", ACCEPTED),
         ("sloppy_serial", "sloppy_root", ACCEPTED),
+        ("sloppy_policies", "root", ACCEPTED),
     ]);
     let read = |name| stores::identity(&settings(name, "root")).unwrap().unwrap().cert.remove(0);
     let store = TrustStore::new(&[read("sloppy_root")], Purpose::Client).unwrap();
@@ -150,6 +152,9 @@ fn usages_constraints_expiry_and_strength_count() {
         ("outside_mill", "mill", "permitted subtree violation"),
         ("outside_domain", "root", "permitted subtree violation"),
         ("too_deep", "root", "path length constraint exceeded"),
+        ("too_deep_for_namesake", "root", "path length constraint exceeded"),
+        ("sloppy_too_deep", "short", "path length constraint exceeded"),
+        ("sloppy_without_policy", "root", "certificate extension"),
         ("sha1", "root", "is signed with ecdsa-with-SHA1"),
         ("by_weak_root", "weak_root", "RSA with 1024 bits"),
     ]);
@@ -169,6 +174,21 @@ fn cas_of_one_name_are_all_tried() {
     for shown in ["v1", "by_next_root"] {
         check(&settings(shown, "root"), &server, "localhost", ACCEPTED);
     }
+}
+
+#[test]
+fn key_is_shown_with_the_ca_that_signed_it_not_with_its_namesake() {
+    check_both_sides(&[("renewed_ca.p12", "root", ACCEPTED)]);
+}
+
+#[test]
+fn malformed_certificate_in_a_trust_store_is_reported() {
+    #[allow(clippy::disallowed_methods, reason = "a test of a file in the source tree")]
+    let root = std::fs::read_to_string(store("root").location.unwrap()).unwrap();
+    let text = root + "-----BEGIN CERTIFICATE-----\nMAA=\n-----END CERTIFICATE-----\n";
+    let trust_store = Store { certificates: Secret(Some(text)), ..Store::default() };
+    let warnings = sides::trust_warnings(&SslSettings { trust_store, ..requiring("root") }).unwrap();
+    assert!(matches!(&warnings[..], [only] if only.contains("number 2 is malformed")), "{warnings:?}");
 }
 
 #[test]
