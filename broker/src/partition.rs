@@ -12,6 +12,7 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use reactor::host;
 use storage::disk::{Class, LocalFuture};
+use storage::format::Damage;
 use storage::log::{GivenUp, Log, LogConfig, LogDir, Removal};
 use storage::{Error, catalogue, folder, retention};
 
@@ -251,13 +252,19 @@ impl Partition {
 
     /// What Kafka's checkpoint files say of a log that no catalogue describes. They name no topic id, so
     /// a replica without a directory ignores them: it would start at an offset that it never reached.
+    /// If they tell of records and it may lead, it is damaged: as leader it would truncate the other replicas.
     async fn checkpointed_entry(&self) -> Result<Option<catalogue::Entry>, Error> {
         let home = self.home();
         let entry = home.noted.borrow().get(&self.dir.folder()).map(|noted| noted.entry(&self.dir));
-        if entry.is_some() && !self.is_alone() && !leftovers::holds_segments(&*home.disk, &self.dir).await? {
-            return Ok(None);
+        let Some(entry) = entry else { return Ok(None) };
+        if self.is_alone() || leftovers::holds_segments(&*home.disk, &self.dir).await? {
+            return Ok(Some(entry));
         }
-        Ok(entry)
+        if self.is_electable() && entry.recovery.offset > entry.log_start_offset {
+            let found = format!("no segment file, but the log ended at offset {}", entry.recovery.offset);
+            return Err(Damage::new(0, found).at(&self.dir.folder()));
+        }
+        Ok(None)
     }
 
     /// How far retention can have moved the log start offset since the entry was written.

@@ -102,6 +102,7 @@ async fn judge(shard: &Rc<Shard>, start: &Start, dirs: &mut [DataDir]) -> Result
     let log_dirs = start.places.iter().filter(|place| place.is_log_dir).count();
     let image = shard.image.borrow().clone();
     tracing::info!(topics = image.topics.len(), "metadata is read");
+    strays::recognize_reformatted(shard, &mut dirs[..log_dirs], &image).await.map_err(storage)?;
     let judged = judgement::judge(shard, &mut dirs[..log_dirs], &image).await?;
     // Order: before the registration, after which nothing tells that their disk was absent.
     let superseded = superseded(&dirs[..log_dirs], &image, shard.config.node_id);

@@ -6,16 +6,21 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cluster::data_dirs::{DataDir, Folder};
+use cluster::metadata::Image;
 use protocol::ids::Uuid;
 use reactor::host;
-use storage::Error;
+use storage::checkpoint::{parse_clean_shutdown, read_whole};
 use storage::data_dir::{self, FolderState, folder_name, folder_name_aside, list_partitions};
-use storage::folder;
+use storage::format::CLEAN_SHUTDOWN;
 use storage::log::LogDir;
+use storage::{Error, catalogue, folder};
 
 use crate::partition::home::Home;
 use crate::partition::leftovers;
 use crate::shard::{PartitionId, Shard};
+
+/// One line.
+const MARKER_BYTES_MAX: usize = 4096;
 
 /// What the metadata's history proves to be of no use.
 pub(super) struct Obsolete {
@@ -23,6 +28,32 @@ pub(super) struct Obsolete {
     pub(super) topics: HashMap<String, Vec<Uuid>>,
     /// See [`cluster::data_dirs::reassigned::void_replicas`].
     pub(super) replicas: Arc<BTreeSet<(Uuid, i32)>>,
+}
+
+/// A directory of the last run that was formatted again, or copied to a new disk, has an unregistered id like one
+/// that was absent. Its replicas are current, so it counts as a new directory into which they were moved.
+pub(super) async fn recognize_reformatted(
+    shard: &Shard,
+    dirs: &mut [DataDir],
+    image: &Image,
+) -> Result<(), Error> {
+    let Some(broker) = image.brokers.get(&shard.config.node_id) else { return Ok(()) };
+    let is_unregistered = |dir: &DataDir| dir.id.is_some_and(|id| !broker.log_dirs.contains(&id));
+    for (dir, home) in dirs.iter_mut().zip(&shard.homes).filter(|(dir, _)| is_unregistered(dir)) {
+        let marker = read_whole(&*home.disk, CLEAN_SHUTDOWN, MARKER_BYTES_MAX).await?;
+        let mut is_current = marker.and_then(|it| parse_clean_shutdown(&it)) == Some(broker.epoch);
+        for id in &broker.log_dirs {
+            is_current = is_current || !catalogue::read_all(&*home.disk, *id, 0).await?.entries.is_empty();
+        }
+        if is_current {
+            tracing::info!(
+                directory = dir.path,
+                "the data directory has a new directory.id; keeping its replicas"
+            );
+            dir.was_used = false;
+        }
+    }
+    Ok(())
 }
 
 /// See [`cluster::data_dirs::member::superseded`].

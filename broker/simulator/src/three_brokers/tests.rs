@@ -4,6 +4,7 @@ mod controller_requests;
 mod coordinators;
 mod disks;
 mod followers;
+mod last_replica;
 
 use std::time::Duration;
 

@@ -1,0 +1,56 @@
+//! The last replica in the ISR is changed by hand while its broker is down.
+
+use protocol::ids::Uuid;
+use storage::checkpoint::{parse_meta_properties, print_meta_properties};
+use storage::format::{META_PROPERTIES, METADATA_LOG};
+
+use super::*;
+
+const SETTLE: Duration = Duration::from_secs(15);
+
+/// Only the first broker runs; all have a record.
+fn alone_in_the_isr() -> Run {
+    let mut run = Run::whole(1, &[("retention.ms", "-1")]);
+    assert_eq!(run.produce(100, -1), ErrorCode::NONE);
+    run.nodes[1..].iter_mut().for_each(|node| node.crash(Crash::Killed));
+    run.world.run_for(SETTLE);
+    run
+}
+
+fn leader(run: &Run) -> i32 {
+    run.controller.borrow().image().topics.by_name(TOPIC).unwrap().partitions()[0].leader
+}
+
+#[test]
+fn a_data_directory_that_is_formatted_again_keeps_its_replicas() {
+    for is_clean_stop in [true, false] {
+        let mut run = alone_in_the_isr();
+        let node = &mut run.nodes[0];
+        assert!(!is_clean_stop || node.stop(PATIENCE));
+        node.crash(Crash::Killed);
+        let mut properties = parse_meta_properties(&node.disk.contents(META_PROPERTIES).unwrap()).unwrap();
+        properties.directory_id = Some(Uuid::from_u64_pair(7, 7));
+        node.disk.put(META_PROPERTIES, &print_meta_properties(&properties));
+        run.world.run_for(SETTLE);
+        run.start(0);
+        run.world.run_for(SETTLE);
+        assert_eq!(leader(&run), 1, "clean stop: {is_clean_stop}");
+        assert!(run.fetch(0).unwrap() > 100);
+    }
+}
+
+/// Without its metadata log a broker does not trust its catalogues.
+#[test]
+fn a_replica_that_was_removed_with_the_metadata_log_does_not_lead_empty() {
+    let mut run = alone_in_the_isr();
+    assert!(run.nodes[0].stop(PATIENCE));
+    [METADATA_LOG, "orders-0"].into_iter().for_each(|name| run.nodes[0].remove_directory(name));
+    run.start(0);
+    run.world.run_for(SETTLE);
+    run.wait_for_all();
+    run.world.run_for(SETTLE);
+    assert_eq!(leader(&run), -1);
+    run.operate("an unclean election", |it| it.elect_uncleanly(&[TOPIC]));
+    run.elect(1);
+    assert!(run.fetch(0).unwrap() > 100);
+}
