@@ -26,7 +26,10 @@ impl TransactionRecord {
         let encoded = |value: &TransactionLogValue| {
             let mut w = Writer::with_capacity(USUAL_VALUE_BYTES);
             w.i16(self.version);
-            value.encode(&mut w, self.version)?;
+            match self.version {
+                0 => without_tagged_fields(value).encode(&mut w, 0)?,
+                version => value.encode(&mut w, version)?,
+            }
             Ok(w.into_bytes())
         };
         Ok(KeyValue { key: key.into_bytes(), value: self.value.as_ref().map(encoded).transpose()? })
@@ -44,5 +47,35 @@ impl TransactionRecord {
         let version = r.i16()?;
         let value = Some(TransactionLogValue::decode(&mut r, version)?);
         Ok(Some(Self { id, version, value }))
+    }
+}
+
+/// Version 0 has no room for them, yet clients may use the newer requests whatever `transaction.version` is.
+fn without_tagged_fields(value: &TransactionLogValue) -> TransactionLogValue {
+    TransactionLogValue {
+        previous_producer_id: -1,
+        next_producer_id: -1,
+        client_transaction_version: 0,
+        ..value.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn version_0_is_written_for_clients_of_the_newer_protocol_too() {
+        let plain = TransactionLogValue { producer_id: 7, ..Default::default() };
+        let value = TransactionLogValue {
+            previous_producer_id: 6,
+            next_producer_id: 8,
+            client_transaction_version: 2,
+            ..plain.clone()
+        };
+        let record = TransactionRecord { id: "shop".to_owned(), version: 0, value: Some(value) };
+        let written = record.to_bytes().unwrap();
+        let read = TransactionRecord::from_bytes(&written.key, written.value.as_deref()).unwrap();
+        assert_eq!(read.unwrap().value, Some(plain));
     }
 }
