@@ -93,7 +93,10 @@ pub(crate) const APIS: &[Api] = &[
     Api { key: ApiKey::Fetch, handle: fetch::handle },
     Api { key: ApiKey::ListOffsets, handle: |s, c, r| decoded(s, c, r, list_offsets::handle) },
     Api { key: ApiKey::Metadata, handle: |s, c, r| decoded(s, c, r, metadata::handle) },
-    Api { key: ApiKey::OffsetCommit, handle: |s, c, r| decoded(s, c, r, offset_commit::handle) },
+    Api {
+        key: ApiKey::OffsetCommit,
+        handle: |s, c, r| offset_write(c, decoded(s, c, r, offset_commit::handle)),
+    },
     Api { key: ApiKey::OffsetFetch, handle: |s, c, r| decoded(s, c, r, offset_fetch::handle) },
     Api { key: ApiKey::FindCoordinator, handle: |s, c, r| decoded(s, c, r, find_coordinator::handle) },
     Api { key: ApiKey::JoinGroup, handle: |s, c, r| decoded(s, c, r, join_group::handle) },
@@ -158,7 +161,10 @@ pub(crate) const APIS: &[Api] = &[
         key: ApiKey::DescribeDelegationToken,
         handle: |s, c, r| decoded(s, c, r, describe_delegation_token::handle),
     },
-    Api { key: ApiKey::DeleteGroups, handle: |s, c, r| decoded(s, c, r, delete_groups::handle) },
+    Api {
+        key: ApiKey::DeleteGroups,
+        handle: |s, c, r| offset_write(c, decoded(s, c, r, delete_groups::handle)),
+    },
     Api {
         key: ApiKey::AlterPartitionReassignments,
         handle: |s, c, r| decoded(s, c, r, alter_partition_reassignments::handle),
@@ -167,7 +173,10 @@ pub(crate) const APIS: &[Api] = &[
         key: ApiKey::ListPartitionReassignments,
         handle: |s, c, r| decoded(s, c, r, list_partition_reassignments::handle),
     },
-    Api { key: ApiKey::OffsetDelete, handle: |s, c, r| decoded(s, c, r, offset_delete::handle) },
+    Api {
+        key: ApiKey::OffsetDelete,
+        handle: |s, c, r| offset_write(c, decoded(s, c, r, offset_delete::handle)),
+    },
     Api {
         key: ApiKey::DescribeClientQuotas,
         handle: |s, c, r| decoded(s, c, r, describe_client_quotas::handle),
@@ -479,6 +488,18 @@ impl Asker {
         let host = format!("/{}", caller.peer.ip());
         Self { version: request.header.version, client: Client { id, host, principal: caller.principal() } }
     }
+}
+
+/// Counts a request among the connection's offset writes until it has its response.
+fn offset_write(caller: &Caller, reply: Reply) -> Reply {
+    let Reply::Later(waiting) = reply else { return reply };
+    let writes = caller.offset_writes.clone();
+    writes.set(writes.get() + 1);
+    Reply::Later(Box::pin(async move {
+        let reply = waiting.await;
+        writes.set(writes.get() - 1);
+        reply
+    }))
 }
 
 /// Decodes the body for a handler of a generated message.

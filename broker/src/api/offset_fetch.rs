@@ -52,10 +52,19 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Offset
     if let Some(refused) = super::too_many(topics.map(|topic| topic.partition_indexes.len())) {
         return refused;
     }
-    let fetching: Vec<_> =
-        groups.into_iter().map(|group| fetch(shard, caller, asker.clone(), group, require_stable)).collect();
+    let begin = {
+        let (shard, caller) = (shard.clone(), caller.clone());
+        move || -> Vec<_> {
+            groups.into_iter().map(|it| fetch(&shard, &caller, asker.clone(), it, require_stable)).collect()
+        }
+    };
+    // A member answers from below the high watermark, and so would miss a commit that precedes this request on its
+    // connection. The waiting part runs only when earlier requests have their responses.
+    let is_behind_write = caller.offset_writes.get() > 0 && shard.member().is_some();
+    let begun = if is_behind_write { Err(begin) } else { Ok(begin()) };
     let shard = shard.clone();
     Reply::Later(Box::pin(async move {
+        let fetching = begun.unwrap_or_else(|begin| begin());
         let mut groups = Vec::with_capacity(fetching.len());
         for fetched in fetching {
             groups.push(fetched.await);

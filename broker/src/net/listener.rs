@@ -227,6 +227,7 @@ fn serve(shard: &Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, tls: Option<Rc
             peer,
             listener,
             left_waiting: Rc::default(),
+            offset_writes: Rc::default(),
             introduction: Rc::new(introduction.into()),
             identity: Rc::new(identity.into()),
             account: Rc::default(),

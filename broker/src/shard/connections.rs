@@ -53,6 +53,8 @@ pub(crate) struct Caller {
     pub(crate) listener: Arc<str>,
     /// Of its last fetch.
     pub(crate) left_waiting: Rc<LeftWaiting>,
+    /// Its requests that change committed offsets and have no response yet.
+    pub(crate) offset_writes: Rc<Cell<usize>>,
     pub(crate) introduction: Rc<RefCell<Introduction>>,
     pub(crate) identity: Rc<RefCell<Identity>>,
     pub(crate) account: Rc<Account>,

@@ -170,18 +170,12 @@ impl Cluster {
     }
 
     fn commit_offset(&self, group: &str, committed_offset: i64) -> ErrorCode {
-        let partitions = vec![OffsetCommitRequestPartition { committed_offset, ..Default::default() }];
-        let topics =
-            vec![OffsetCommitRequestTopic { name: TOPIC.to_owned(), partitions, ..Default::default() }];
-        let request = OffsetCommitRequest { group_id: group.to_owned(), topics, ..Default::default() };
+        let request = offset_commit(group, committed_offset);
         ErrorCode(self.ask::<_, OffsetCommitResponse>(LEADER, 8, request).topics[0].partitions[0].error_code)
     }
 
     fn committed_offset(&self, group: &str) -> i64 {
-        let topics =
-            Some(vec![OffsetFetchRequestTopic { name: TOPIC.to_owned(), partition_indexes: vec![0] }]);
-        let request = OffsetFetchRequest { group_id: group.to_owned(), topics, ..Default::default() };
-        let response: OffsetFetchResponse = self.ask(LEADER, 7, request);
+        let response: OffsetFetchResponse = self.ask(LEADER, 7, offset_fetch(group));
         assert_eq!(ErrorCode(response.error_code), ErrorCode::NONE);
         response.topics[0].partitions[0].committed_offset
     }
@@ -189,6 +183,34 @@ impl Cluster {
     fn stored_end(&self) -> i64 {
         StoredLog::read(&self.nodes[LEADER].disk, "orders-0").end_offset
     }
+}
+
+fn offset_commit(group: &str, committed_offset: i64) -> OffsetCommitRequest {
+    let partitions = vec![OffsetCommitRequestPartition { committed_offset, ..Default::default() }];
+    let topics = vec![OffsetCommitRequestTopic { name: TOPIC.to_owned(), partitions, ..Default::default() }];
+    OffsetCommitRequest { group_id: group.to_owned(), topics, ..Default::default() }
+}
+
+fn offset_fetch(group: &str) -> OffsetFetchRequest {
+    let topics = Some(vec![OffsetFetchRequestTopic { name: TOPIC.to_owned(), partition_indexes: vec![0] }]);
+    OffsetFetchRequest { group_id: group.to_owned(), topics, ..Default::default() }
+}
+
+#[test]
+fn an_offset_fetch_sees_the_commit_that_precedes_it_on_its_connection() {
+    let run = Cluster::with_troubled(OFFSETS);
+    assert_eq!(run.commit_offset("billing", 5), ErrorCode::NONE);
+    let address = run.nodes[LEADER].address;
+    let (committed, fetched) = run.clients.wait_for("a commit and a fetch", async move {
+        let mut client = Client::connect(address, "test").await.unwrap();
+        client.send(8, &offset_commit("billing", 9)).await.unwrap();
+        client.send(7, &offset_fetch("billing")).await.unwrap();
+        let committed: OffsetCommitResponse = client.receive(PATIENCE).await.unwrap();
+        let fetched: OffsetFetchResponse = client.receive(PATIENCE).await.unwrap();
+        (committed, fetched)
+    });
+    assert_eq!(committed.topics[0].partitions[0].error_code, 0);
+    assert_eq!(fetched.topics[0].partitions[0].committed_offset, 9);
 }
 
 #[test]
