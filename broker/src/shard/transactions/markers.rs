@@ -57,12 +57,13 @@ type Outcome = Result<(), MarkerFailure>;
 pub(super) async fn write_markers(shard: Rc<Shard>, coordinator: Rc<Coordinator<Transactions>>) {
     loop {
         match coordinator.ask_without_deadline(Box::new(Command::NextMarkers)).await {
+            // Sent now, they would carry the next leader's epoch, and no partition would fence them.
+            _ if coordinator.is_closed() => return,
             Ok(Reply::NextMarkers(due)) => {
                 let generation = coordinator.generation();
                 Sender { shard: shard.clone(), coordinator: coordinator.clone(), generation }.begin(due);
             }
             Ok(other) => unreachable!("markers were asked for, the answer is {other:?}"),
-            Err(_) if coordinator.is_closed() => return,
             // It is reloading its log.
             Err(_) => host().sleep(BACKOFF_MIN).await,
         }
