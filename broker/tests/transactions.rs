@@ -5,6 +5,7 @@
     reason = "a test of processes needs files and time"
 )]
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
@@ -122,6 +123,31 @@ fn operators_find_and_end_transactions() {
         broker.says(&["transaction", "abort", "--hanging", "--silent-for", "0", "--topic", "orders"], "");
     assert!(ended.starts_with("orders [0] from offset ") && ended.ends_with(" aborted\n"), "{ended}");
     assert_eq!(read(&broker, "0", "read_committed"), "b d");
+}
+
+#[test]
+fn transactions_that_end_during_the_search_do_not_hang() {
+    let broker = Broker::start("transactions-busy");
+    broker.says(&["topic", "create", "orders"], "");
+    let busy = producer(&broker, "busy");
+    let hanging = ["transaction", "list", "--hanging", "--silent-for", "0", "--topic", "orders"];
+    let is_done = AtomicBool::new(false);
+    let listed: Vec<_> = thread::scope(|scope| {
+        scope.spawn(|| {
+            let began = Instant::now();
+            while !is_done.load(Ordering::Relaxed) && began.elapsed() < PATIENCE {
+                busy.begin_transaction().unwrap();
+                send(&busy, 0, "a");
+                thread::sleep(Duration::from_millis(5));
+                busy.commit_transaction(PATIENCE).unwrap();
+                thread::sleep(Duration::from_millis(5));
+            }
+        });
+        let listed = (0..20).map(|_| broker.says(&hanging, "")).collect();
+        is_done.store(true, Ordering::Relaxed);
+        listed
+    });
+    assert!(listed.iter().all(|it| it.lines().count() == 1), "{listed:?}");
 }
 
 /// What version 0.1.0 left of a client with AddPartitionsToTxn 5 and EndTxn 4: no marker was written. `shop` committed

@@ -25,7 +25,7 @@ pub(crate) struct ListedId {
 }
 
 /// A transaction that is open in a partition.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Open {
     pub(crate) topic: String,
     pub(crate) index: i32,

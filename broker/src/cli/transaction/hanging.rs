@@ -53,6 +53,13 @@ impl Hanging {
                 hanging.push(open);
             }
         }
+        // A transaction that ended while the coordinators were asked is unknown to them, too. A marker for it could
+        // end its producer's next one.
+        let mut still_open = Vec::new();
+        for topic in topics.iter().filter(|topic| hanging.iter().any(|it| it.topic == topic.name)) {
+            still_open.extend(client.retry(|client| client.open_transactions(topic))?);
+        }
+        hanging.retain(|open| still_open.contains(open));
         Ok(hanging)
     }
 

@@ -8,14 +8,14 @@ use protocol::partitioner::partition_of_coordinator;
 use protocol::records::batch::{BatchView, batches};
 use protocol::records::compression::Decompressor;
 
-use super::recorded::{Entry, Recorded};
+use super::recorded::Recorded;
 use crate::cli::client::transactions::Open;
 use crate::cli::client::{Client, ClientError, EARLIEST, Isolation, Topic};
 use crate::cli::failure::Failure;
 use crate::partition::records::BATCH_BYTES_MAX;
 
 /// In log order, by producer id.
-type Entries = BTreeMap<i64, Vec<Entry>>;
+type Entries = BTreeMap<i64, Vec<Transaction>>;
 
 pub(super) struct History {
     entries: Entries,
@@ -42,7 +42,7 @@ impl History {
     pub(super) fn of(&self, open: &Open) -> Recorded {
         let entries = self.entries.get(&open.producer_id).map_or(&[][..], Vec::as_slice);
         let first_epoch = self.first_epochs[&(open.topic.clone(), open.index, open.producer_id)];
-        Recorded::of(entries, (&open.topic, open.index), first_epoch)
+        Recorded::of(entries, open, first_epoch)
     }
 }
 
@@ -77,7 +77,7 @@ fn read_twice(client: &mut Client, producers: &BTreeSet<i64>) -> Result<Entries,
     }
     let [first, second] = passes;
     let has_only_grown =
-        |(id, entries): (&i64, &Vec<Entry>)| second.get(id).is_some_and(|it| it.starts_with(entries));
+        |(id, entries): (&i64, &Vec<Transaction>)| second.get(id).is_some_and(|it| it.starts_with(entries));
     if !first.iter().all(has_only_grown) {
         let what = format!("{} was compacted while it was read", topic.name);
         return Err(ClientError::Refused { what, code: ErrorCode::REQUEST_TIMED_OUT, message: None });
@@ -129,12 +129,10 @@ fn take_batch(
     for record in batch.records(decompressor, BATCH_BYTES_MAX).map_err(|error| error.to_string())? {
         let record = record.map_err(|error| error.to_string())?;
         let read = TransactionRecord::from_bytes(record.key.unwrap_or_default(), record.value);
-        if let Some(TransactionRecord { version, value: Some(value), .. }) =
-            read.map_err(|error| error.to_string())?
+        if let Some(TransactionRecord { value: Some(value), .. }) = read.map_err(|error| error.to_string())?
             && producers.contains(&value.producer_id)
         {
-            let entry = Entry { transaction: Transaction::from(&value), has_client_version: version > 0 };
-            entries.entry(value.producer_id).or_default().push(entry);
+            entries.entry(value.producer_id).or_default().push(Transaction::from(&value));
         }
     }
     Ok(())

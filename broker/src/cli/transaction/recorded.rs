@@ -5,32 +5,29 @@
 
 use cluster::transactions::{ClientVersion, Transaction, TransactionState};
 
-/// One record of a producer in `__transaction_state`.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) struct Entry {
-    pub(super) transaction: Transaction,
-    /// Version 0 of the record has no such field.
-    pub(super) has_client_version: bool,
-}
+use crate::cli::client::transactions::Open;
 
 /// The decisions whose markers a partition lacks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Recorded {
     pub(super) commits: usize,
     pub(super) aborts: usize,
-    /// These are all: compaction has removed none.
+    /// These are all: compaction has removed none, and no record is newer than the last.
     pub(super) is_complete: bool,
     /// The producer's latest transaction includes the partition, and the coordinator has yet to end it.
     pub(super) is_in_progress: bool,
 }
 
 impl Recorded {
-    /// `first_epoch`: no open record is older. Compaction removes an id's older records first, so the entries have no gaps.
-    pub(super) fn of(entries: &[Entry], (topic, index): (&str, i32), first_epoch: i16) -> Self {
-        let includes = |it: &Transaction| it.partitions.get(topic).is_some_and(|of| of.contains(&index));
+    /// `entries`: the producer's records in `__transaction_state`. They have no gaps, because compaction removes an
+    /// id's older records first. `first_epoch`: no open record is older.
+    pub(super) fn of(entries: &[Transaction], open: &Open, first_epoch: i16) -> Self {
+        let includes =
+            |it: &Transaction| it.partitions.get(&*open.topic).is_some_and(|of| of.contains(&open.index));
         let mut recorded = Self::default();
+        let mut decided_ms = i64::MAX;
         let mut before: Option<&Transaction> = None;
-        for Entry { transaction, has_client_version } in entries {
+        for transaction in entries {
             let previous = before.replace(transaction);
             let is_introduction =
                 transaction.state == TransactionState::Empty && transaction.epoch == first_epoch;
@@ -38,13 +35,17 @@ impl Recorded {
                 recorded = Self { is_complete: true, ..Self::default() };
                 continue;
             }
+            // The one marker that partitions refused: it claimed a new epoch and had that of the records.
+            let claims_new_epoch = transaction.client_version == ClientVersion::RaisesEpoch;
+            // Compaction has removed the decision, and with it the list of partitions.
+            if previous.is_none() && transaction.state == TransactionState::CompleteCommit {
+                recorded.commits += usize::from(claims_new_epoch && transaction.epoch <= open.producer_epoch);
+            }
             let is_commit = transaction.state == TransactionState::PrepareCommit;
             if !includes(transaction) || !(is_commit || transaction.state == TransactionState::PrepareAbort) {
                 continue;
             }
-            // The one marker that partitions refused: it claimed a new epoch and had that of the records.
-            let claims_new_epoch =
-                !has_client_version || transaction.client_version == ClientVersion::RaisesEpoch;
+            decided_ms = transaction.updated_ms;
             if !claims_new_epoch || previous.is_some_and(|it| it.epoch != transaction.epoch) {
                 recorded = Self { is_complete: true, ..Self::default() };
             } else if is_commit {
@@ -53,6 +54,8 @@ impl Recorded {
                 recorded.aborts += 1;
             }
         }
+        // A partition that has a transaction open takes its producer's records without asking the coordinator.
+        recorded.is_complete &= open.last_ms <= decided_ms;
         Self { is_in_progress: before.is_some_and(includes), ..recorded }
     }
 }
@@ -67,6 +70,11 @@ mod tests {
     /// Each word is an epoch and a state: `E`mpty, `O`ngoing, prepare `C`ommit or `A`bort, `D`one. `k` behind it: the
     /// decision says that it keeps the epoch; `x`: of another partition.
     fn check(history: &str, first_epoch: i16) -> (usize, usize, bool, bool) {
+        check_with(history, first_epoch, 0)
+    }
+
+    /// All entries are of time 0.
+    fn check_with(history: &str, first_epoch: i16, last_ms: i64) -> (usize, usize, bool, bool) {
         let entry = |word: &str| {
             let status = "EOCAD".find(&word[1..2]).unwrap();
             let partition_ids = vec![i32::from(word.contains('x'))];
@@ -78,10 +86,20 @@ mod tests {
                 client_transaction_version: if word.contains('k') { 0 } else { 2 },
                 ..Default::default()
             };
-            Entry { transaction: Transaction::from(&value), has_client_version: true }
+            Transaction::from(&value)
         };
         let entries: Vec<_> = history.split_whitespace().map(entry).collect();
-        let it = Recorded::of(&entries, ("t", 0), first_epoch);
+        let open = Open {
+            topic: "t".to_owned(),
+            index: 0,
+            leader: 1,
+            producer_id: 0,
+            producer_epoch: first_epoch,
+            coordinator_epoch: -1,
+            start_offset: 0,
+            last_ms,
+        };
+        let it = Recorded::of(&entries, &open, first_epoch);
         (it.commits, it.aborts, it.is_complete, it.is_in_progress)
     }
 
@@ -102,9 +120,21 @@ mod tests {
     }
 
     #[test]
+    fn a_commit_counts_when_only_its_completion_is_left() {
+        assert_eq!(check("0D", 0), (1, 0, false, false));
+        assert_eq!(check("0Dk", 0), (0, 0, false, false), "its marker was written");
+        assert_eq!(check("1D", 0), (0, 0, false, false), "it raised the epoch");
+    }
+
+    #[test]
+    fn records_newer_than_the_last_decision_are_not_proven() {
+        assert_eq!(check_with("0E 0O 0C 0D 0Ox 0Ax 0D", 0, 1), (1, 0, false, false));
+    }
+
+    #[test]
     fn a_compacted_history_proves_nothing() {
         assert_eq!(check("", 0), (0, 0, false, false));
-        assert_eq!(check("0D 0O 0C 0D", 0), (1, 0, false, false));
+        assert_eq!(check("0D 0O 0C 0D", 0), (2, 0, false, false));
         assert_eq!(check("1E 1O 1C 1D", 0), (1, 0, false, false));
         assert_eq!(check("0D 1E 1O 1C 1D", 1), (1, 0, true, false));
     }
