@@ -10,6 +10,8 @@
 //! | [`suspended`]`(id)` | is intact, but its disk is full |
 //! | [`directory::in_repair`]`(id)` | is incomplete |
 
+use std::collections::BTreeSet;
+
 use protocol::ids::Uuid;
 
 use super::{DataDir, Judge, Judgement, MetadataLog, Owner};
@@ -58,9 +60,17 @@ pub fn metadata_log(
 /// they lack what was written since. Indexes as in [`Judgement::unowned`].
 pub fn superseded(dirs: &[DataDir], image: &Image, node_id: i32) -> Vec<(usize, usize)> {
     let registered = image.brokers.get(&node_id).map_or(&[][..], |broker| &broker.log_dirs);
-    let is_elsewhere = |partition: &Partition| {
+    let stored: BTreeSet<_> = dirs
+        .iter()
+        .flat_map(|dir| dir.folders.iter().chain(&dir.copies).map(|it| (dir.id, &*it.topic, it.partition)))
+        .collect();
+    let is_elsewhere = |topic: &str, partition: &Partition| {
         let assigned = partition.directory_of(node_id);
-        assigned.is_some_and(|assigned| registered.iter().any(|id| denotes(assigned, *id)))
+        // In sync, yet not where it is assigned: it was moved by hand, together with the checkpoint files.
+        let was_moved = is_eligible(partition, node_id)
+            && dirs.iter().any(|dir| dir.id == assigned)
+            && !stored.contains(&(assigned, topic, partition.index));
+        !was_moved && assigned.is_some_and(|assigned| registered.iter().any(|id| denotes(assigned, *id)))
     };
     let mut found = Vec::new();
     for (at, dir) in dirs.iter().enumerate() {
@@ -70,7 +80,8 @@ pub fn superseded(dirs: &[DataDir], image: &Image, node_id: i32) -> Vec<(usize, 
         }
         for (of, folder) in dir.folders.iter().enumerate() {
             let topic = image.topics.by_name(&folder.topic).filter(|it| folder.owner == Owner::Topic(it.id));
-            if topic.and_then(|topic| topic.partition(folder.partition)).is_some_and(is_elsewhere) {
+            let partition = topic.and_then(|topic| topic.partition(folder.partition));
+            if partition.is_some_and(|partition| is_elsewhere(&folder.topic, partition)) {
                 found.push((at, of));
             }
         }
@@ -81,6 +92,13 @@ pub fn superseded(dirs: &[DataDir], image: &Image, node_id: i32) -> Vec<(usize, 
 /// As [`super::judge`]. [`superseded`] directories count as unowned. Replicas whose data directory is gone keep
 /// their assignment: see [`replacement`].
 pub fn judge(dirs: &[DataDir], image: &Image, node_id: i32) -> Result<Judgement, String> {
+    if let Some(used) = dirs.iter().find(|dir| image.brokers.is_empty() && dir.has_partitions()) {
+        return Err(format!(
+            "the controllers know no broker, though {} holds partitions: they may have lost their metadata. Restore \
+             it; or, to join them as a new broker, empty and format the data directories",
+            used.path
+        ));
+    }
     let mut current = dirs.to_vec();
     for (at, of) in superseded(dirs, image, node_id) {
         current[at].folders[of].owner = Owner::Unknown;

@@ -110,6 +110,21 @@ fn a_disk_that_returns_does_not_bring_back_a_replica_that_was_recreated() {
 }
 
 #[test]
+fn an_in_sync_replica_that_is_moved_by_hand_with_the_checkpoint_files_is_kept() {
+    let dirs = [dir(A, false), dir(OLD, true)];
+    let in_sync = image(&history(partition(-1, &[1], [A, OTHER])));
+    assert_eq!(superseded(&dirs, &in_sync, NODE), []);
+    assert_eq!(judge(&dirs, &in_sync, NODE).unwrap().assignments[0].directory, OLD);
+    assert_eq!(superseded(&dirs, &image(&history(partition(2, &[2], [A, OTHER]))), NODE), [(1, 0)]);
+}
+
+#[test]
+fn controllers_that_lost_their_metadata_are_named_as_the_cause() {
+    let why = judge(&[dir(A, true)], &image(&[]), NODE).unwrap_err();
+    assert!(why.starts_with("the controllers know no broker"), "{why}");
+}
+
+#[test]
 fn an_incomplete_replica_stays_so_when_it_is_moved_by_hand() {
     let image = image(&history(partition(2, &[1, 2], [in_repair(A), OTHER])));
     let judged = judge(&[dir(A, false), dir(B, true)], &image, NODE).unwrap();
