@@ -303,7 +303,9 @@ impl State {
 
     fn has_room(&mut self, node: Node, position: u64, bytes: u64) -> io::Result<()> {
         let wanted = self.content(node).blocks_wanted(position, bytes);
-        if wanted > self.free_blocks() {
+        // Counting removed files, too, is far cheaper than finding out which they are.
+        let used_max = || self.files.values().map(Content::allocated_blocks).sum::<u64>();
+        if wanted > 0 && wanted + used_max() > self.capacity_blocks && wanted > self.free_blocks() {
             return Err(io::Error::from_raw_os_error(ENOSPC));
         }
         Ok(())
