@@ -38,6 +38,9 @@ use checkpoints::Checkpoints;
 /// Logs judged before others get their turn.
 const LOGS_AT_ONCE: usize = 16;
 
+/// A partition, and the generation of its log in which compaction failed.
+type FailedLog = (Weak<Partition>, Option<u64>);
+
 /// What a core knows of its own compactions.
 pub(crate) struct Cleaning {
     /// What holds now.
@@ -45,7 +48,7 @@ pub(crate) struct Cleaning {
     /// The one who compacts, where he rests or goes slowly.
     resting: RefCell<Option<Promise<()>>>,
     /// Logs that could not be compacted. Not tried again before the next start, or a truncation.
-    failed: RefCell<BTreeMap<PartitionId, (Weak<Partition>, Option<u64>)>>,
+    failed: RefCell<BTreeMap<PartitionId, FailedLog>>,
     /// Of the dirtiest log, as of the last look.
     dirty_ratio_max: Cell<f64>,
     checkpoints: Checkpoints,
@@ -129,7 +132,7 @@ async fn clean_for_ever(shard: Rc<Shard>) {
 /// The log with the largest dirty share of those that are worth it.
 async fn dirtiest(shard: &Rc<Shard>) -> Option<Dirty> {
     let (mut dirtiest, mut ratio_max) = (None::<Dirty>, 0.0_f64);
-    let is_same_log = |(partition, generation): &(Weak<Partition>, Option<u64>)| {
+    let is_same_log = |(partition, generation): &FailedLog| {
         partition.upgrade().is_some_and(|partition| partition.generation() == *generation)
     };
     shard.cleaning.failed.borrow_mut().retain(|_, failed| is_same_log(failed));
