@@ -236,6 +236,8 @@ impl Partition {
             // Order: before the first append, or a crash would replay the old replica's records into this one.
             log.disown_left().await?;
             home.discarded.borrow_mut().remove(&(self.dir.topic_id, self.dir.partition));
+            // The catalogue's file may still describe the old replica's segments.
+            self.has_stale_checkpoints.set(true);
         }
         if given_up && let Err(error) = log.disown_left().await {
             tracing::warn!(partition = %self.dir, %error, "what was given up may come back after a crash");

@@ -79,6 +79,8 @@ async fn save_online(shard: &Rc<Shard>) -> Vec<bool> {
 async fn save_stale(shard: Rc<Shard>) {
     let stale = |it: &Rc<Partition>| it.has_stale_checkpoints().then(|| (it.clone(), it.generation()));
     let stale: Vec<_> = shard.partitions.borrow().values().filter_map(stale).collect();
+    shard.checkpoint().await;
+    let has_catalogue: Vec<bool> = shard.homes.iter().map(|home| !home.changed.get()).collect();
     let saving = shard.on(0, |shard| {
         let shard = shard.clone();
         Box::pin(async move {
@@ -86,7 +88,8 @@ async fn save_stale(shard: Rc<Shard>) {
             save_online(&shard).await
         })
     });
-    for (home, _) in shard.homes.iter().zip(saving.await).filter(|(_, is_saved)| *is_saved) {
+    let saved = saving.await.into_iter().zip(has_catalogue).map(|(files, catalogue)| files && catalogue);
+    for (home, _) in shard.homes.iter().zip(saved).filter(|(_, is_saved)| *is_saved) {
         for (partition, generation) in stale.iter().filter(|(partition, _)| partition.is_at(home)) {
             partition.checkpoints_saved(*generation);
         }
@@ -95,8 +98,8 @@ async fn save_stale(shard: Rc<Shard>) {
 }
 
 impl Shard {
-    /// Has the cleaner and high watermark checkpoints rewritten in the background, for all partitions of this
-    /// core that need it.
+    /// Has the catalogue and the cleaner and high watermark checkpoints rewritten in the background, for all
+    /// partitions of this core that need it.
     pub(in crate::shard) fn save_stale_checkpoints(self: &Rc<Self>) {
         if !self.cleaning.checkpoints.is_saving.replace(true) {
             host().spawn(Class::Append, Box::pin(save_stale(self.clone())));
