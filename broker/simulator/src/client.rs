@@ -57,13 +57,7 @@ impl Client {
         name: &str,
     ) -> io::Result<Self> {
         let mut client = Self::connect_to_any(brokers, name).await?;
-        let asked = MetadataRequestTopic { name: Some(topic.to_owned()), ..MetadataRequestTopic::default() };
-        let request = MetadataRequest {
-            topics: Some(vec![asked]),
-            allow_auto_topic_creation: false,
-            ..MetadataRequest::default()
-        };
-        let answer: MetadataResponse = client.ask(METADATA, &request).await?;
+        let answer = client.metadata(topic).await?;
         let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
         let known =
             partitions.into_iter().find(|it| it.partition_index == partition && it.leader_epoch >= *epoch);
@@ -89,6 +83,16 @@ impl Client {
 
     pub(crate) async fn connect_to_any(brokers: &[SocketAddr], name: &str) -> io::Result<Self> {
         Self::connect(brokers[host().random() as usize % brokers.len()], name).await
+    }
+
+    pub(crate) async fn metadata(&mut self, topic: &str) -> io::Result<MetadataResponse> {
+        let topic = MetadataRequestTopic { name: Some(topic.to_owned()), ..MetadataRequestTopic::default() };
+        let request = MetadataRequest {
+            topics: Some(vec![topic]),
+            allow_auto_topic_creation: false,
+            ..MetadataRequest::default()
+        };
+        self.ask(METADATA, &request).await
     }
 
     /// Further requests may follow before the answer is read.

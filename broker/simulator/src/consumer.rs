@@ -41,6 +41,8 @@ struct Committed {
     last: i64,
     /// What it was asked to and did not answer. Such a request may be on its way for long.
     unanswered: BTreeSet<i64>,
+    /// [`coordinator_epochs`] when `last` was read.
+    epochs: i32,
 }
 
 const FETCH: i16 = 12;
@@ -82,7 +84,12 @@ impl Consumer {
     }
 
     async fn remembered(&self, client: &mut Client, committed: &mut Committed) -> io::Result<i64> {
+        // Kafka: a coordinator that has not heard of its successor serves the offsets that it had.
+        if coordinator_epochs(client).await? < committed.epochs {
+            return Err(io::Error::other("the coordinator's metadata is stale"));
+        }
         let found = stable_offset(client, &self.group(), (&self.topic, self.partition)).await?.max(0);
+        committed.epochs = coordinator_epochs(client).await?;
         let is_known = found == committed.last || committed.unanswered.contains(&found);
         assert!(
             is_known,
@@ -106,6 +113,12 @@ impl Consumer {
         }
         Ok(())
     }
+}
+
+/// The sum of the leader epochs of `__consumer_offsets`, as a broker knows them: it rises with every election.
+async fn coordinator_epochs(client: &mut Client) -> io::Result<i32> {
+    let response = client.metadata("__consumer_offsets").await?;
+    Ok(response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.leader_epoch).sum())
 }
 
 pub(crate) fn commit_request(

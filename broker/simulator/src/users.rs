@@ -93,8 +93,14 @@ fn record(key: u32, has_value: bool) -> Record {
     (Some(key.to_be_bytes().to_vec()), has_value.then(|| b"value".to_vec()))
 }
 
-/// Reads one replica up to `end_offset`.
+/// Reads one replica up to `end_offset`, until two reads agree. Kafka: a replica that has just caught up gets tombstones
+/// whose time is over, and removes them together with their values, maybe between two fetches of a reader.
 pub(crate) async fn read_table(broker: SocketAddr, end_offset: i64) -> io::Result<Table> {
+    let (first, second) = (read_once(broker, end_offset).await?, read_once(broker, end_offset).await?);
+    if first == second { Ok(first) } else { Err(io::Error::other("the log changed while it was read")) }
+}
+
+async fn read_once(broker: SocketAddr, end_offset: i64) -> io::Result<Table> {
     let mut client = Client::connect(broker, "reader").await?;
     let (mut table, mut position) = (Table::new(), 0);
     while position < end_offset {
