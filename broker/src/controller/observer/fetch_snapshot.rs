@@ -38,7 +38,11 @@ impl Observer {
         self.kraft_version.set(history.quorum.level());
         drop(history);
         // Order: the snapshot is there before the log that it replaces goes.
-        self.log.restart_at(id.offset).await?;
+        let restarted = self.log.restart_at(id.offset).await;
+        // Its last step can fail after the log has moved. The next fetch then starts behind the snapshot.
+        if (self.log.start_offset(), self.log.end_offset()) != (id.offset, id.offset) {
+            restarted?;
+        }
         self.upkeep.note_snapshot(id);
         let mut state = self.state.borrow_mut();
         state.pending.clear();

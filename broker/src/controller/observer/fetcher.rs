@@ -284,6 +284,7 @@ impl Fetcher {
         if !is_in_use {
             return Err(diverged());
         }
+        let mut truncated = Ok(());
         if self.backlog.end().is_some() {
             if !self.backlog.truncate(high_watermark) {
                 return Err(diverged());
@@ -298,11 +299,12 @@ impl Fetcher {
                 return Err(diverged());
             }
             tracing::info!(offset, "the metadata log is cut to what the controllers have");
-            observer.log.truncate(offset).await?;
+            truncated = observer.log.truncate(offset).await;
         }
+        // Also after a failure, which can come when the records are gone already.
         let end_offset = self.end().0;
         observer.state.borrow_mut().pending.retain(|(at, _)| *at < end_offset);
-        Ok(())
+        Ok(truncated?)
     }
 }
 

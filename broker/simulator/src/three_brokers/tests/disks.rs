@@ -2,6 +2,7 @@
 
 use cluster::metadata::Partition;
 use protocol::records::batch::batches;
+use storage::disk::memory::ENOSPC;
 use storage::format::METADATA_LOG;
 
 use super::followers::{count, logged};
@@ -242,4 +243,19 @@ fn a_lost_controller_and_the_fencing_that_follows_are_logged_sparingly() {
     ] {
         assert_eq!(count(&lines, parts), expected, "{parts:?} in {lines}");
     }
+}
+
+/// The log had moved to the snapshot's offset, and the records behind it were applied to the image from before.
+#[test]
+fn a_snapshot_is_applied_although_the_disk_fills_up_as_it_replaces_the_log() {
+    let mut run = Run::written(1);
+    run.take_down(1);
+    run.operate("an election", Controller::elect_anybody);
+    run.operate("a snapshot", Controller::take_snapshot);
+    let epochs = format!("{METADATA_LOG}/leader-epoch-checkpoint");
+    run.nodes[1].disk.fail(Fault::on(Operation::Write).path(&epochs).errno(ENOSPC).sticky());
+    run.start(1);
+    run.pass(5);
+    run.nodes[1].disk.heal();
+    run.assert_restored(1);
 }
