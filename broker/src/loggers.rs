@@ -26,6 +26,7 @@ const MODULES: &[&str] = &[
     "millstream::security",
     "millstream::server",
     "millstream::shard",
+    "millstream::transport",
     "reactor",
 ];
 /// The audit log. It does not inherit a level: `audit_log` says what it holds, however quiet the rest is.
@@ -215,7 +216,8 @@ mod tests {
         let logging = entries
             .filter(|path| logs(path))
             .map(|path| path.file_stem().unwrap().to_str().unwrap().to_owned());
-        let logging: BTreeSet<String> = logging.collect();
+        // It logs nothing itself any more, but operators may have given it a level.
+        let logging: BTreeSet<String> = logging.chain(["security".to_owned()]).collect();
         let known: BTreeSet<String> =
             MODULES.iter().filter_map(|it| it.strip_prefix("millstream::")).map(str::to_owned).collect();
         assert_eq!(logging, known);

@@ -494,6 +494,7 @@ fn honoured_settings_change_what_the_broker_starts_with() {
                 | "controller.quorum.bootstrap.servers"
                 | "controlled.shutdown.enable"
                 | "broker.heartbeat.interval.ms"
+                | "broker.session.timeout.ms"
                 | "initial.broker.registration.timeout.ms"
                 | "inter.broker.listener.name"
                 | "security.inter.broker.protocol"
@@ -541,7 +542,7 @@ fn honoured_settings_change_what_the_broker_starts_with() {
         };
         assert_ne!(shown(&format!("{name} = {other}")), before, "{name}");
     }
-    assert_eq!(of_members.len(), 9, "{of_members:?}: see the next test");
+    assert_eq!(of_members.len(), 10, "{of_members:?}: see the next test");
 }
 
 #[test]
@@ -553,6 +554,7 @@ fn what_members_of_a_cluster_are_told_changes_what_they_start_with() {
     for line in [
         "controlled.shutdown.enable = false",
         "broker.heartbeat.interval.ms = 77",
+        "broker.session.timeout.ms = 7777",
         "initial.broker.registration.timeout.ms = 77",
         "offsets.topic.replication.factor = 2",
         "transaction.state.log.replication.factor = 2",
