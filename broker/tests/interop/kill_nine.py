@@ -132,7 +132,8 @@ def judge(found, acknowledged):
                 raise AssertionError(f"partition {partition}: offset {before[0]} is followed by {after[0]}")
         place = {number: offset for offset, number in records}
         for number, offset in acknowledged[partition].items():
-            if place.get(number) != offset:
+            # librdkafka knows no offset for a batch that timed out and was acknowledged by the success of the next one.
+            if number not in place or offset not in (None, place[number]):
                 raise AssertionError(f"partition {partition}: record {number} was acknowledged at {offset}, it is at {place.get(number)}")
 
 
