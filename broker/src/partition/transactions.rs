@@ -56,7 +56,7 @@ struct AppendedMarker {
     end_offset: i64,
 }
 
-/// Resolves when all replicas in sync have a marker; `None` at the deadline.
+/// Resolves when the whole ISR has a marker; `None` at the deadline.
 pub(crate) type Replication = LocalFuture<'static, Option<Result<(), Error>>>;
 
 impl Partition {

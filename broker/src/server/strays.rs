@@ -1,4 +1,4 @@
-//! At a member's start: removes what is stored of replicas that it no longer has, or has only anew.
+//! At a member's start: removes what is stored of replicas that it no longer has, or was assigned again.
 
 use std::collections::{BTreeSet, HashMap};
 use std::future::ready;

@@ -1,5 +1,5 @@
 //! Keeps the controller's record of where this core's replicas are stored in line with the disks. The rules are
-//! [`cluster::data_dirs::member`]'s. Every round compares anew, so lost and late requests do no lasting harm.
+//! [`cluster::data_dirs::member`]'s. Every round compares again, so lost and late requests do no lasting harm.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
