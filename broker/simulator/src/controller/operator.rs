@@ -77,9 +77,10 @@ impl Controller {
         self.unclean_epochs.get(topic).copied().unwrap_or(0)
     }
 
-    /// The broker is in no ISR: whatever it has stored, others have too.
+    /// The broker is in no ISR, and its last fetches cannot put it into one: whatever it has stored, others have too.
     pub(crate) fn is_dispensable(&self, broker: i32) -> bool {
-        self.partitions().all(|(_, partition)| !partition.isr.contains(&broker))
+        !self.image().brokers[&broker].is_active()
+            && self.partitions().all(|(_, partition)| !partition.isr.contains(&broker))
     }
 
     /// As their directories are named.
