@@ -29,7 +29,7 @@ use crate::node::Crash;
 use crate::producer::produce_request;
 
 /// Long enough for sessions to end and brokers to come back.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 const FIRST_SEGMENT: &str = "orders-0/00000000000000000000.log";
 
 impl Run {
@@ -55,7 +55,7 @@ impl Run {
         self.clients.wait_for(Q::NAME, async move {
             let mut client = Client::connect(address, "test").await.unwrap();
             client.send(version, &request).await.unwrap();
-            client.receive(PATIENCE).await.unwrap()
+            client.receive(TIMEOUT).await.unwrap()
         })
     }
 
@@ -221,7 +221,7 @@ fn the_end_of_a_transaction_is_refused_in_words_that_coordinators_know() {
     run.clients.begin(&mut run.random);
     run.world.run_for(Duration::from_secs(3));
     run.clients.finish();
-    assert!(run.clients.are_done_within(PATIENCE));
+    assert!(run.clients.are_done_within(TIMEOUT));
     run.elect(1);
     for name in [TOPIC, "__consumer_offsets"] {
         let end = |at, producer_epoch, coordinator_epoch| {

@@ -50,7 +50,7 @@ impl Run {
             }
             let mut responses = Vec::new();
             for _ in &requests {
-                responses.push(client.receive(PATIENCE).await.unwrap());
+                responses.push(client.receive(TIMEOUT).await.unwrap());
             }
             responses
         })

@@ -205,8 +205,8 @@ fn an_offset_fetch_sees_the_commit_that_precedes_it_on_its_connection() {
         let mut client = Client::connect(address, "test").await.unwrap();
         client.send(8, &offset_commit("billing", 9)).await.unwrap();
         client.send(7, &offset_fetch("billing")).await.unwrap();
-        let committed: OffsetCommitResponse = client.receive(PATIENCE).await.unwrap();
-        let fetched: OffsetFetchResponse = client.receive(PATIENCE).await.unwrap();
+        let committed: OffsetCommitResponse = client.receive(TIMEOUT).await.unwrap();
+        let fetched: OffsetFetchResponse = client.receive(TIMEOUT).await.unwrap();
         (committed, fetched)
     });
     assert_eq!(committed.topics[0].partitions[0].error_code, 0);

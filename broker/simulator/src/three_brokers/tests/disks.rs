@@ -82,7 +82,7 @@ fn a_replaced_disk_never_leads_empty_and_is_filled_when_a_leader_appears() {
 fn a_missing_damaged_or_diverged_metadata_log_is_fetched_again() {
     for (seed, harm) in (0..).zip(["missing", "damaged", "diverged"]) {
         let mut run = Run::written(seed);
-        assert!(run.nodes[1].stop(PATIENCE));
+        assert!(run.nodes[1].stop(TIMEOUT));
         let segment = run.nodes[1].disk.contents(METADATA_SEGMENT).unwrap();
         let last_batch = segment.len() - batches(&segment).last().unwrap().unwrap().batch_len();
         match harm {
@@ -123,7 +123,7 @@ fn nothing_is_left_of_a_replica_that_was_moved_away_while_its_broker_was_down() 
 #[test]
 fn a_replica_that_was_never_opened_is_removed_when_it_is_moved_away() {
     let mut run = Run::written(1);
-    assert!(run.nodes.iter_mut().rev().all(|node| node.stop(PATIENCE)));
+    assert!(run.nodes.iter_mut().rev().all(|node| node.stop(TIMEOUT)));
     run.start(0);
     run.pass(5);
     assert_eq!(run.first_partition().leader, 1);

@@ -114,7 +114,7 @@ fn a_replica_starts_inside_a_batch_where_its_leader_does() {
         run.start(2);
         if seed >= 2 {
             let is_starting_over = || !segment_files(&run, 2).is_empty();
-            assert!(run.world.run_until(PATIENCE, is_starting_over));
+            assert!(run.world.run_until(TIMEOUT, is_starting_over));
             run.world.run_steps(run.random.below(600));
             run.nodes[2].crash(Crash::PowerCut);
         }
@@ -153,7 +153,7 @@ fn an_acknowledged_delete_records_survives_a_power_cut_on_every_replica() {
         if misses_it {
             run.start(2);
             let is_whole = || run.controller.borrow().replica_out_of_sync().is_none();
-            assert!(run.world.run_until(PATIENCE, is_whole));
+            assert!(run.world.run_until(TIMEOUT, is_whole));
         }
         run.nodes.iter_mut().for_each(|node| node.crash(Crash::PowerCut));
         let at = if misses_it { 2 } else { seed as usize / 2 };
@@ -201,7 +201,7 @@ fn missing_segment_files_are_fetched_again() {
         (0..3).for_each(|_| write(&run, 0, "key", 2, -1));
         run.world.run_for(SETTLE);
         if seed < 4 {
-            assert!(run.nodes[1].stop(PATIENCE));
+            assert!(run.nodes[1].stop(TIMEOUT));
         }
         kill(&mut run, &[1]);
         if removed.len() == 3 {
@@ -245,7 +245,7 @@ fn checkpoints_fall_with_a_truncated_log_before_it_grows_again() {
     (0..3).for_each(|_| write(&run, 2, "bob", 200, -1));
     run.start(0);
     let has_grown = || StoredLog::read(&run.nodes[0].disk, DIRECTORY).end_offset > 101;
-    assert!(run.world.run_until(PATIENCE, has_grown));
+    assert!(run.world.run_until(TIMEOUT, has_grown));
     run.nodes[0].crash(Crash::PowerCut);
     assert!(checkpoints(&run).iter().all(|offset| *offset <= 1), "{:?}", checkpoints(&run));
     recover(&mut run);

@@ -26,7 +26,7 @@ fn a_data_directory_that_is_formatted_again_keeps_its_replicas() {
     for is_clean_stop in [true, false] {
         let mut run = alone_in_the_isr();
         let node = &mut run.nodes[0];
-        assert!(!is_clean_stop || node.stop(PATIENCE));
+        assert!(!is_clean_stop || node.stop(TIMEOUT));
         node.crash(Crash::Killed);
         let mut properties = parse_meta_properties(&node.disk.contents(META_PROPERTIES).unwrap()).unwrap();
         properties.directory_id = Some(Uuid::from_u64_pair(7, 7));
@@ -43,7 +43,7 @@ fn a_data_directory_that_is_formatted_again_keeps_its_replicas() {
 #[test]
 fn a_replica_that_was_removed_with_the_metadata_log_does_not_lead_empty() {
     let mut run = alone_in_the_isr();
-    assert!(run.nodes[0].stop(PATIENCE));
+    assert!(run.nodes[0].stop(TIMEOUT));
     [METADATA_LOG, "orders-0"].into_iter().for_each(|name| run.nodes[0].remove_directory(name));
     run.start(0);
     run.world.run_for(SETTLE);
@@ -61,7 +61,7 @@ fn a_replica_that_is_killed_right_after_its_repair_can_lead() {
     for seed in 0..4 {
         let mut run = Run::whole(seed, &[("retention.ms", "-1")]);
         (0..3).for_each(|_| assert_eq!(run.produce(100, -1), ErrorCode::NONE));
-        assert!(run.nodes[1].stop(PATIENCE));
+        assert!(run.nodes[1].stop(TIMEOUT));
         run.nodes[1].remove_directory("orders-0");
         // Its new segment starts inside the old one.
         let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 2 }];
