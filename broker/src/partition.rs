@@ -30,6 +30,7 @@ pub(crate) mod read;
 pub(crate) mod records;
 pub(crate) mod replica;
 pub(crate) mod settings;
+pub(crate) mod subscribers;
 pub(crate) mod transactions;
 pub(crate) mod truncation;
 mod waiters;
@@ -83,6 +84,7 @@ pub(crate) struct Partition {
     state: RefCell<State>,
     queued: RefCell<VecDeque<append::Queued>>,
     late_markers: transactions::LateMarkers,
+    subscribers: subscribers::Subscribers,
     flushing: Cell<bool>,
     sweeping: Cell<bool>,
 }
@@ -114,6 +116,7 @@ impl Partition {
             state: RefCell::new(State::Closed(known)),
             queued: RefCell::default(),
             late_markers: transactions::LateMarkers::default(),
+            subscribers: subscribers::Subscribers::default(),
             flushing: Cell::new(false),
             sweeping: Cell::new(false),
         }
@@ -198,6 +201,7 @@ impl Partition {
         if let Ok(log) = opened {
             self.begin_replica(log);
         }
+        self.notify_all();
         for then in waiting {
             then(opened);
         }
@@ -366,7 +370,9 @@ impl Partition {
     pub(crate) async fn expire(self: &Rc<Self>) {
         let Ok(log) = self.opened().await else { return };
         let limits = self.settings.borrow().limits();
-        match log.expire_below(self.high_watermark(&log), limits, host().wall_ms()).await {
+        let expired = log.expire_below(self.high_watermark(&log), limits, host().wall_ms()).await;
+        self.notify_offsets();
+        match expired {
             Ok(due) if due.segments > 0 => {
                 tracing::info!(
                     partition = %self.dir,
@@ -467,6 +473,7 @@ impl Partition {
         let log = if was_open { self.opened().await.ok() } else { None };
         *self.state.borrow_mut() = State::Offline(decision::topic_is_deleted());
         self.generation.set(self.generation.get() + 1);
+        self.notify_all();
         let id = Uuid::from_u64_pair(host().random(), host().random());
         match log {
             Some(log) => log.delete(id).await.map(Some),

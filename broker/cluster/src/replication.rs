@@ -199,6 +199,18 @@ impl Leadership {
         true
     }
 
+    /// A follower repeated a fetch at the log's end until `fetched_ms`. Ignored if it has fetched from
+    /// another position since.
+    pub fn was_idle(&mut self, fetched: Fetched, fetched_ms: i64) {
+        let position = (fetched.replica_id, fetched.broker_epoch, fetched.offset);
+        let follower =
+            self.followers.iter_mut().find(|it| (it.id, it.broker_epoch, it.end_offset) == position);
+        if let Some(follower) = follower {
+            follower.caught_up_ms = follower.caught_up_ms.max(fetched_ms);
+            follower.fetched_ms = follower.fetched_ms.max(fetched_ms);
+        }
+    }
+
     /// Up to where every replica that counts has the log. `high_watermark`: as it was; it never goes back. `may_join`: whether a
     /// broker could be taken in at all.
     pub fn high_watermark(

@@ -291,7 +291,10 @@ impl Partition {
         let Some(log) = self.log() else { return };
         let end = log.durable_offset();
         // Else what it knows of ended transactions would pile up until somebody reads.
-        let Some(replica) = self.replica.borrow().clone() else { return log.replicated_up_to(end) };
+        let Some(replica) = self.replica.borrow().clone() else {
+            log.replicated_up_to(end);
+            return self.notify_offsets();
+        };
         let before = replica.high_watermark.get();
         let now = match &*replica.role.borrow() {
             Role::Leader(Some(leadership)) => {
@@ -309,6 +312,7 @@ impl Partition {
             replica.waiters.advance(now);
         }
         self.follow_leader_start(&log);
+        self.notify_offsets();
     }
 
     /// The leader says up to where all have it.
@@ -365,6 +369,22 @@ impl Partition {
         Ok(proposal)
     }
 
+    /// A follower had the whole log at each of its fetches until `fetched_ms`, none of which came here.
+    pub(super) fn follower_was_idle(&self, fetched: Fetched, fetched_ms: i64) {
+        if let Some(replica) = &*self.replica.borrow()
+            && let Role::Leader(Some(leadership)) = &mut *replica.role.borrow_mut()
+        {
+            leadership.was_idle(fetched, fetched_ms);
+        }
+    }
+
+    /// Whether a follower is in the ISR and stays there, as far as this leader knows.
+    pub(crate) fn is_settled_in_isr(&self, replica_id: i32) -> bool {
+        let Some(replica) = &*self.replica.borrow() else { return false };
+        matches!(&*replica.role.borrow(), Role::Leader(Some(it))
+            if it.proposed().is_none() && it.isr().contains(&replica_id))
+    }
+
     /// Whether a broker has reported that the disk with its replica is full.
     fn is_suspended_on(&self, replica: &Replica, broker_id: i32) -> bool {
         let image = replica.image.borrow();
@@ -382,6 +402,8 @@ impl Partition {
     /// Those that are behind for too long are to leave the replicas in sync.
     pub(crate) fn shrink(&self) -> Option<Proposal> {
         let (replica, log) = (self.replica.borrow().clone()?, self.log()?);
+        // Order: followers that were idle until the log grew are credited with that time first.
+        self.notify_offsets();
         let mut role = replica.role.borrow_mut();
         let Role::Leader(Some(leadership)) = &mut *role else { return None };
         leadership.shrink(log.durable_offset(), self.limits_of(&replica), now_ms())
