@@ -1,11 +1,13 @@
 //! Waiting that ends.
 
+use std::cell::RefCell;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
-use std::task::Poll;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use reactor::host;
+use storage::disk::LocalFuture;
 
 /// What a future gives, if it does in time.
 pub(crate) async fn within<T>(patience: Duration, future: impl Future<Output = T>) -> Option<T> {
@@ -26,6 +28,34 @@ pub(crate) async fn before<T>(deadline_ns: u64, future: impl Future<Output = T>)
         Poll::Pending => over.get_or_insert_with(sleep).as_mut().poll(context).map(|()| None),
     })
     .await
+}
+
+/// One timer for a series of waits that rarely time out. It stays set when a wait ends, and is set again
+/// only when it fires or an earlier deadline comes.
+#[derive(Default)]
+pub(crate) struct Timer(RefCell<Option<Sleep>>);
+
+struct Sleep {
+    until_ns: u64,
+    future: LocalFuture<'static, ()>,
+}
+
+impl Timer {
+    /// Ready once [`reactor::Host::now_ns`] has reached the deadline.
+    pub(crate) fn poll_until(&self, deadline_ns: u64, context: &mut Context<'_>) -> Poll<()> {
+        let mut set = self.0.borrow_mut();
+        loop {
+            if let Some(sleep) = set.as_mut().filter(|sleep| sleep.until_ns <= deadline_ns) {
+                ready!(sleep.future.as_mut().poll(context));
+            }
+            *set = None;
+            let left_ns = deadline_ns.saturating_sub(host().now_ns());
+            if left_ns == 0 {
+                return Poll::Ready(());
+            }
+            *set = Some(Sleep { until_ns: deadline_ns, future: host().sleep(Duration::from_nanos(left_ns)) });
+        }
+    }
 }
 
 /// By a clock that nobody sets.

@@ -28,6 +28,7 @@ use crate::promise::{Promise, promise};
 use crate::telemetry::Telemetry;
 
 pub(crate) mod access;
+pub(crate) mod appends;
 mod assignments;
 mod brokers;
 pub(crate) mod budget;
@@ -67,6 +68,7 @@ mod replicas;
 pub(crate) mod retention;
 pub(crate) mod scatter;
 pub(crate) mod setbacks;
+pub(crate) mod spares;
 mod telemetry;
 pub(crate) mod throttles;
 pub(crate) mod timed;
@@ -77,6 +79,7 @@ pub(crate) mod verifying;
 pub(crate) mod whole_metadata;
 
 use access::audit::Audit;
+use appends::Appends;
 use assignments::Assignments;
 use brokers::Brokers;
 use budget::ReadBudget;
@@ -148,6 +151,7 @@ pub(crate) struct Shard {
     jwks: JwksOfListeners,
     token_credentials: TokenCredentials,
     pub(crate) mailbox: Mailbox,
+    appends: Appends,
     pub(crate) metrics: Rc<Metrics>,
     pub(crate) quotas: Quotas,
     pub(crate) read_budget: ReadBudget,
@@ -218,6 +222,7 @@ impl Shard {
             jwks: JwksOfListeners::default(),
             token_credentials: TokenCredentials::default(),
             mailbox: Mailbox::default(),
+            appends: Appends::default(),
             metrics,
             quotas: Quotas::new(config.quotas),
             read_budget: ReadBudget::new(config.queued_max_request_bytes / cores),

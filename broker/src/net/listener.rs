@@ -232,6 +232,7 @@ fn serve(shard: &Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, tls: Option<Rc
             identity: Rc::new(identity.into()),
             account: Rc::default(),
             setbacks: Rc::new(setbacks.into()),
+            timer: Rc::default(),
         },
         opened_ns: host().now_ns(),
         active_ns: Cell::new(host().now_ns()),

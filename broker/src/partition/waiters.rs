@@ -4,74 +4,75 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 
 use protocol::error_code::ErrorCode;
-
-use crate::promise::{Promise, Promised, promise};
 
 /// The offset, and a number that makes it unique.
 type Key = (i64, u64);
 type Outcome = Result<(), ErrorCode>;
 
+/// A wait that is in neither map has succeeded, so it needs no allocation of its own.
 #[derive(Default)]
 pub(super) struct Waiters {
-    waiting: RefCell<BTreeMap<Key, Promise<Outcome>>>,
+    waiting: RefCell<BTreeMap<Key, Waker>>,
+    failed: RefCell<BTreeMap<Key, ErrorCode>>,
     next: Cell<u64>,
 }
 
 impl Waiters {
     pub(super) fn wait(self: &Rc<Self>, offset: i64) -> Wait {
-        let (promise, promised) = promise();
         let key = (offset, self.next.replace(self.next.get() + 1));
-        self.waiting.borrow_mut().insert(key, promise);
-        Wait { waiters: self.clone(), key, promised }
+        self.waiting.borrow_mut().insert(key, Waker::noop().clone());
+        Wait { waiters: self.clone(), key }
     }
 
     pub(super) fn advance(&self, high_watermark: i64) {
-        while let Some(promise) = self.take_reached(high_watermark) {
-            promise.fulfil(Ok(()));
+        while let Some(waker) = self.take_reached(high_watermark) {
+            waker.wake();
         }
     }
 
-    fn take_reached(&self, high_watermark: i64) -> Option<Promise<Outcome>> {
+    fn take_reached(&self, high_watermark: i64) -> Option<Waker> {
         let mut waiting = self.waiting.borrow_mut();
         let first = waiting.first_entry()?;
         (first.key().0 <= high_watermark).then(|| first.remove())
     }
 
     pub(super) fn fail(&self, error: ErrorCode) {
-        for promise in self.waiting.take().into_values() {
-            promise.fulfil(Err(error));
-        }
+        let waiting = self.waiting.take();
+        self.failed.borrow_mut().extend(waiting.keys().map(|key| (*key, error)));
+        waiting.into_values().for_each(Waker::wake);
     }
 }
 
-/// Leaves nothing behind when it is given up: every fetch waits at each of its partitions, and some of them never grow.
+/// Leaves nothing behind when it is dropped: some partitions never grow.
 pub(crate) struct Wait {
     waiters: Rc<Waiters>,
     key: Key,
-    promised: Promised<Outcome>,
 }
 
 impl Future for Wait {
     type Output = Outcome;
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Outcome> {
-        Pin::new(&mut self.promised).poll(context)
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Outcome> {
+        if let Some(waker) = self.waiters.waiting.borrow_mut().get_mut(&self.key) {
+            waker.clone_from(context.waker());
+            return Poll::Pending;
+        }
+        Poll::Ready(self.waiters.failed.borrow().get(&self.key).copied().map_or(Ok(()), Err))
     }
 }
 
 impl Drop for Wait {
     fn drop(&mut self) {
         self.waiters.waiting.borrow_mut().remove(&self.key);
+        self.waiters.failed.borrow_mut().remove(&self.key);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::task::Waker;
-
     use super::*;
 
     fn poll(wait: &mut Wait) -> Poll<Outcome> {

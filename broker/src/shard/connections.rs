@@ -17,6 +17,7 @@ use storage::disk::Class;
 use super::quotas::Account;
 use super::reads::LeftWaiting;
 use super::setbacks::Setbacks;
+use crate::patience::Timer;
 use crate::security::login::Login;
 use crate::transport::failure::HandshakeLog;
 use crate::transport::tls::{Session, Tls};
@@ -59,6 +60,8 @@ pub(crate) struct Caller {
     pub(crate) identity: Rc<RefCell<Identity>>,
     pub(crate) account: Rc<Account>,
     pub(crate) setbacks: Rc<RefCell<Setbacks>>,
+    /// Times out its produce requests, which are awaited one at a time.
+    pub(crate) timer: Rc<Timer>,
 }
 
 /// Who a client has shown to be. It goes along when another core goes on with the connection.

@@ -1,0 +1,4 @@
+//! The appends of a produce request, as one batch per core.
+
+#[derive(Default)]
+pub(crate) struct Appends {}

@@ -1,0 +1,1 @@
+//! Vectors that are kept for reuse, for what each request needs briefly.
