@@ -1,5 +1,6 @@
 //! The command line: one binary is server and client.
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -102,8 +103,9 @@ enum Command {
     ManPages(man_pages::Arguments),
 }
 
-pub(crate) fn run() -> ExitCode {
-    let done = match Arguments::try_parse().unwrap_or_else(|error| without_secrets(error).exit()).command {
+pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
+    let parsed = Arguments::try_parse_from(arguments);
+    let done = match parsed.unwrap_or_else(|error| without_secrets(error).exit()).command {
         Command::Start(arguments) => return start::run(&arguments),
         Command::Topic(arguments) => topic::run(&arguments),
         Command::Group(arguments) => group::run(&arguments),

@@ -22,6 +22,7 @@ mod shard;
 mod telemetry;
 mod transport;
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 pub use server::simulated;
@@ -30,5 +31,11 @@ pub use server::simulated;
 pub fn main() -> ExitCode {
     // Order: before any thread is started.
     security::gssapi::select_configuration();
-    cli::run()
+    run(std::env::args_os().collect())
+}
+
+/// Runs a command line, program name first, in this process: for tests that count allocations.
+#[doc(hidden)]
+pub fn run(arguments: Vec<OsString>) -> ExitCode {
+    cli::run(arguments)
 }

@@ -245,6 +245,12 @@ impl Partition {
         Limits { isr_min: usize::try_from(isr_min).unwrap_or(1), lag_max_ms: replica.lag_max_ms }
     }
 
+    /// The wait for the high watermark to reach an offset. None if it has, or if there is no other replica.
+    pub(super) fn replica_wait(&self, log: &Log, next_offset: i64) -> Option<Wait> {
+        let replica = self.replica.borrow().clone()?;
+        (self.high_watermark(log) < next_offset).then(|| replica.waiters.wait(next_offset))
+    }
+
     /// Resolves when all who count have everything below an offset that is durable here, or will be.
     pub(crate) fn replicated(
         self: &Rc<Self>,
