@@ -6,6 +6,7 @@
 #![allow(clippy::disallowed_methods, reason = "time, threads, files and sockets come from here")]
 
 mod blocking;
+mod bytes_pool;
 mod clock;
 mod folder;
 pub mod host;
@@ -20,6 +21,7 @@ mod seat;
 mod socket;
 mod sys;
 
+pub use bytes_pool::BytesPool;
 pub use host::{Conn, Host, Job, Listener, Load, Socket, Stream, host};
 pub use limits::Memlock;
 pub use machine::{CorePlan, Found, Handle, Kind, Machine, Pin, Plan, Shares, start};

@@ -27,11 +27,21 @@ impl Mailbox {
 
     /// True if the receiver had to be woken.
     pub(crate) fn post(&self, job: Job) -> bool {
+        self.push(job) && self.wake()
+    }
+
+    /// True if the receiver sleeps: then the caller must [`Mailbox::wake`] it, now or soon.
+    pub(crate) fn push(&self, job: Job) -> bool {
         self.jobs.push(job);
         // Order: the job is visible before `waiting` is looked at; `begin_wait` does the reverse. One
         // of the two sees the other.
         fence(Ordering::SeqCst);
-        let rings = self.waiting.load(Ordering::Relaxed) && self.waiting.swap(false, Ordering::AcqRel);
+        self.waiting.load(Ordering::Relaxed)
+    }
+
+    /// True if the receiver was still asleep.
+    pub(crate) fn wake(&self) -> bool {
+        let rings = self.waiting.swap(false, Ordering::AcqRel);
         if rings {
             self.bell.ring();
         }

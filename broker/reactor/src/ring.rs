@@ -19,6 +19,7 @@ mod slots;
 mod tasks;
 mod timers;
 mod transfer;
+mod wakeups;
 
 use std::io;
 use std::net::SocketAddr;
@@ -36,6 +37,7 @@ use self::file::RingDisk;
 use self::pump::{Breaths, Eventfd};
 use self::tasks::{Counted, Due};
 use self::timers::Timers;
+use self::wakeups::Wakeups;
 use crate::blocking::Directory;
 use crate::clock;
 use crate::host::{Conn, Host, Job, Listener, Load, Socket, clear_host, set_host};
@@ -94,8 +96,10 @@ pub(crate) fn run(
         set_host(ring.clone());
         ring.spawn_into(ring.queues.append, seat.main(main()));
         let queue = ring.queues.append;
-        let pumping =
-            async move { pump::pump(&ring.seat, &ring.driver, &ring.timers, &ring.breaths, &ring.due).await };
+        let pumping = async move {
+            let Ring { seat, driver, timers, breaths, due, wakeups, .. } = &*ring;
+            pump::pump(seat, driver, timers, breaths, due, wakeups).await;
+        };
         spawn_local_into(seat.guard(Box::pin(pumping)), queue).expect(QUEUE).await;
     });
     // Order: tasks first, since they hold futures of the driver; then what they left under way.
@@ -150,6 +154,7 @@ struct Ring {
     timers: Rc<Timers>,
     breaths: Rc<Breaths>,
     due: Arc<Due>,
+    wakeups: Wakeups,
     queues: Queues,
     disks: Vec<Rc<dyn Disk>>,
 }
@@ -165,6 +170,7 @@ impl Ring {
             timers: Rc::default(),
             breaths: Rc::new(Breaths::new(seat.plan.shares)),
             due: Due::new(seat.mailbox().clone()),
+            wakeups: Wakeups::new(seat.shared.mailboxes.clone()),
             queues: Queues::new(&seat),
             disks: disks.collect(),
             seat,
@@ -214,7 +220,7 @@ impl Host for Ring {
     }
 
     fn send(&self, core: usize, job: Job) -> bool {
-        self.seat.send(core, job)
+        self.wakeups.send(core, job, || self.now_ns())
     }
 
     fn offload(&self, work: Job) -> LocalFuture<'static, ()> {

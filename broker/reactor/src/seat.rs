@@ -14,6 +14,7 @@ use std::thread;
 use bytes::BytesMut;
 use storage::disk::LocalFuture;
 
+use crate::bytes_pool::BytesPool;
 use crate::clock::{Clock, Random};
 use crate::host::Job;
 use crate::limits;
@@ -94,12 +95,13 @@ pub(crate) struct Seat {
     pub(crate) shared: Arc<Shared>,
     pub(crate) random: Random,
     scratch: RefCell<Box<[u8]>>,
+    received: RefCell<BytesPool>,
 }
 
 impl Seat {
     pub(crate) fn new(core: usize, cpu: Option<usize>, plan: CorePlan, shared: Arc<Shared>) -> Self {
         let scratch = RefCell::new(vec![0; SCRATCH_BYTES].into());
-        Self { core, cpu, plan, shared, random: Random::default(), scratch }
+        Self { core, cpu, plan, shared, random: Random::default(), scratch, received: RefCell::default() }
     }
 
     /// Receives without waiting; true if the socket had no more than was taken. A caller without room
@@ -112,7 +114,11 @@ impl Seat {
         }
         let mut scratch = self.scratch.borrow_mut();
         let n = sys::receive_slice(stream, &mut scratch)?;
-        into.extend_from_slice(&scratch[..n]);
+        if into.is_empty() {
+            *into = self.received.borrow_mut().copy(&scratch[..n]);
+        } else {
+            into.extend_from_slice(&scratch[..n]);
+        }
         Ok((n, n < SCRATCH_BYTES))
     }
 

@@ -103,5 +103,5 @@ impl Cursor {
     }
 }
 
-/// Parts handed to the kernel in one call; the kernel itself takes 1024.
-const SLICES_MAX: usize = 64;
+/// Parts handed to the kernel in one call: enough for a full pipeline of responses. The kernel takes 1024.
+const SLICES_MAX: usize = 256;

@@ -210,85 +210,69 @@ impl Arena {
     }
 }
 
-/// The free blocks of one chunk, as a binary tree: each node knows the largest free run below it that
-/// starts at a multiple of its own length (a buddy allocator). Lending and giving back cost its height.
+/// The free blocks of one chunk, one bit each. The first run that is long enough is lent, wherever it
+/// starts: buffers of any size lie back to back, and few chunks are resident.
 struct FreeBlocks {
-    /// Node 1 is the root, node n has children 2n and 2n + 1. The value is 1 + log2 of the run, or 0.
-    tree: Box<[u8; 2 * CHUNK_BLOCKS]>,
+    bits: [u64; CHUNK_BLOCKS / WORD_BITS],
+    /// No free run is longer. It lets a search skip full and fragmented chunks.
+    run_max: usize,
 }
 
-const HEIGHT: u32 = CHUNK_BLOCKS.ilog2();
+const WORD_BITS: usize = u64::BITS as usize;
 
 impl FreeBlocks {
     fn new() -> Self {
-        let mut tree = Box::new([0; 2 * CHUNK_BLOCKS]);
-        for (node, run) in tree.iter_mut().enumerate().skip(1) {
-            *run = order_of(node) + 1;
-        }
-        Self { tree }
+        Self { bits: [u64::MAX; CHUNK_BLOCKS / WORD_BITS], run_max: CHUNK_BLOCKS }
     }
 
     fn is_whole(&self) -> bool {
-        self.tree[1] == order_of(1) + 1
+        self.bits.iter().all(|word| *word == u64::MAX)
     }
 
-    /// Lends a run of blocks. Only as many as asked: the rest of the power of two stays free.
     fn take(&mut self, blocks: usize) -> Option<usize> {
-        let order = blocks.next_power_of_two().ilog2() as u8;
-        if self.tree[1] <= order {
+        if blocks > self.run_max {
             return None;
         }
-        let mut node = 1;
-        while order_of(node) > order {
-            // A node that is free as a whole has children that say so too.
-            node *= 2;
-            if self.tree[node] <= order {
-                node += 1;
+        let (mut end, mut run_max) = (0, 0);
+        while end < CHUNK_BLOCKS {
+            let first = self.next(end, true);
+            end = self.next(first, false);
+            if end - first >= blocks {
+                self.flip(first, blocks);
+                return Some(first);
             }
+            run_max = run_max.max(end - first);
         }
-        let first = (node << order) - CHUNK_BLOCKS;
-        self.set(node, 0);
-        self.give(first + blocks, (1 << order) - blocks);
-        Some(first)
+        self.run_max = run_max;
+        None
     }
 
-    /// Frees a run, in pieces that are aligned powers of two.
-    fn give(&mut self, mut first: usize, mut blocks: usize) {
-        while blocks > 0 {
-            let aligned = if first == 0 { HEIGHT } else { first.trailing_zeros() };
-            let order = aligned.min(blocks.ilog2());
-            let node = (first + CHUNK_BLOCKS) >> order;
-            self.set(node, order as u8 + 1);
-            first += 1 << order;
-            blocks -= 1 << order;
-        }
+    fn give(&mut self, first: usize, blocks: usize) {
+        assert!(self.next(first, true) >= first + blocks, "only lent blocks come back");
+        self.flip(first, blocks);
+        self.run_max = CHUNK_BLOCKS;
     }
 
-    /// Marks all below a node as free or lent and tells its ancestors.
-    fn set(&mut self, mut node: usize, run: u8) {
-        self.mark(node, run);
-        while node > 1 {
-            node /= 2;
-            let (left, right) = (self.tree[2 * node], self.tree[2 * node + 1]);
-            let whole = order_of(node);
-            self.tree[node] = if left == whole && right == whole { whole + 1 } else { left.max(right) };
+    /// The first block from `from` on that is free, or that is lent; the chunk's end if there is none.
+    fn next(&self, mut from: usize, is_free: bool) -> usize {
+        while let Some(word) = self.bits.get(from / WORD_BITS) {
+            let matches = (if is_free { *word } else { !*word }) >> (from % WORD_BITS);
+            if matches != 0 {
+                return from + matches.trailing_zeros() as usize;
+            }
+            from = (from + 1).next_multiple_of(WORD_BITS);
         }
+        CHUNK_BLOCKS
     }
 
-    fn mark(&mut self, node: usize, run: u8) {
-        let (mut first, mut count, mut run) = (node, 1, run);
-        while first < self.tree.len() {
-            self.tree[first..first + count].fill(run);
-            first *= 2;
-            count *= 2;
-            run = run.saturating_sub(1);
+    fn flip(&mut self, mut first: usize, blocks: usize) {
+        let end = first + blocks;
+        while first < end {
+            let count = (end - first).min(WORD_BITS - first % WORD_BITS);
+            self.bits[first / WORD_BITS] ^= (u64::MAX >> (WORD_BITS - count)) << (first % WORD_BITS);
+            first += count;
         }
     }
-}
-
-/// log2 of the blocks below a node.
-fn order_of(node: usize) -> u8 {
-    (HEIGHT - node.ilog2()) as u8
 }
 
 #[cfg(test)]
@@ -323,6 +307,15 @@ mod tests {
         }
         assert_eq!(free.take(CHUNK_BLOCKS), Some(0));
         assert_eq!(free.take(1), None);
+    }
+
+    #[test]
+    fn runs_lie_back_to_back_whatever_their_length() {
+        let mut free = FreeBlocks::new();
+        let taken = [1, 257, 129, 126, 125].map(|blocks| free.take(blocks));
+        assert_eq!(taken, [Some(0), Some(1), Some(258), None, Some(387)]);
+        free.give(1, 257);
+        assert_eq!(free.take(257), Some(1));
     }
 
     #[test]

@@ -26,12 +26,11 @@ use io_uring::types::{SubmitArgs, Timespec};
 use io_uring::{IoUring, cqueue, opcode};
 use slab::Slab;
 use storage::buffer::Buffer;
-use storage::disk::Class;
 
 use super::arena::{Arena, Fresh};
 use super::inbox::{Inbox, Received};
-use super::lanes::Lanes;
-use super::setup::{build, is_passing, named};
+use super::lanes::{Lane, Lanes};
+use super::setup::{allow_workers, build, is_passing, named};
 use super::slots::Slots;
 use super::transfer::{Progress, Transfer};
 
@@ -67,7 +66,7 @@ enum Body {
     Poll,
     /// Keeps the socket open: another one with its number would lose what it receives.
     Receive(#[expect(dead_code, reason = "held")] Rc<TcpStream>),
-    Transfer(Box<Transfer>),
+    Transfer(Transfer),
     Finished(i32, Outcome),
 }
 
@@ -75,7 +74,7 @@ enum Body {
 pub(super) enum Outcome {
     Nothing,
     Received(Received),
-    Transfer(Box<Transfer>),
+    Transfer(Transfer),
 }
 
 impl Driver {
@@ -83,6 +82,7 @@ impl Driver {
     pub(super) fn new(bell: OwnedFd, registered_bytes: usize) -> io::Result<Rc<Self>> {
         let ring = build()?;
         let submitter = ring.submitter();
+        allow_workers(&submitter);
         let slots = Slots::new(&submitter);
         let arena = Arena::new(registered_bytes)?;
         let chunks = u32::try_from(arena.chunks_max()).expect("bounded by CHUNKS_MAX");
@@ -158,19 +158,19 @@ impl Driver {
         Some(Pending { driver: self.clone(), key, cancel: true })
     }
 
-    /// Starts a transfer, or queues it behind others of its class. It goes on if the future is dropped.
+    /// Starts a transfer, or queues it behind others of its lane. It goes on if the future is dropped.
     pub(super) fn transfer(self: &Rc<Self>, transfer: Transfer) -> Pending {
-        let (class, bytes) = (transfer.class(), transfer.bytes());
-        let key = self.insert(Body::Transfer(Box::new(transfer)));
-        self.state.borrow_mut().lanes.line_up(class, key, bytes);
-        self.start_waiting(class);
+        let (lane, bytes) = (transfer.lane(), transfer.bytes());
+        let key = self.insert(Body::Transfer(transfer));
+        self.state.borrow_mut().lanes.line_up(lane, key, bytes);
+        self.start_waiting(lane);
         Pending { driver: self.clone(), key, cancel: false }
     }
 
     /// Starts those whose turn it is.
-    fn start_waiting(&self, class: Class) {
+    fn start_waiting(&self, lane: Lane) {
         loop {
-            let next = self.state.borrow_mut().lanes.begin(class);
+            let next = self.state.borrow_mut().lanes.begin(lane);
             let Some(next) = next else { return };
             self.start(next);
         }
@@ -335,15 +335,15 @@ impl Driver {
             Body::Poll | Body::Finished(..) => Outcome::Nothing,
         };
         let ended = match &outcome {
-            Outcome::Transfer(transfer) => Some((transfer.class(), transfer.bytes())),
+            Outcome::Transfer(transfer) => Some((transfer.lane(), transfer.bytes())),
             _ => None,
         };
-        if let Some((class, bytes)) = ended {
-            state.lanes.end(class, bytes);
+        if let Some((lane, bytes)) = ended {
+            state.lanes.end(lane, bytes);
         }
         state.finish(key, result, outcome);
-        if let Some((class, _)) = ended {
-            self.start_waiting(class);
+        if let Some((lane, _)) = ended {
+            self.start_waiting(lane);
         }
     }
 

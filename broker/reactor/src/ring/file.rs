@@ -254,7 +254,7 @@ async fn ended(running: Pending) -> io::Result<Transfer> {
         return Err(io::Error::from_raw_os_error(-result));
     }
     match outcome {
-        Outcome::Transfer(transfer) => Ok(*transfer),
+        Outcome::Transfer(transfer) => Ok(transfer),
         _ => unreachable!("a transfer comes back from the driver"),
     }
 }

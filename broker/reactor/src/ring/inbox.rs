@@ -10,6 +10,8 @@ use io_uring::types::{BufRingEntry, Fd};
 use io_uring::{Submitter, cqueue, opcode};
 use storage::buffer::Buffer;
 
+use crate::bytes_pool::BytesPool;
+
 /// What a read brought.
 pub(super) struct Received {
     pub(super) bytes: BytesMut,
@@ -23,6 +25,7 @@ pub(super) struct Inbox {
     memory: Buffer,
     /// Behind the last of the entries.
     tail: u16,
+    copies: BytesPool,
 }
 
 impl Inbox {
@@ -30,7 +33,7 @@ impl Inbox {
     pub(super) fn new(submitter: &Submitter<'_>) -> io::Result<Self> {
         let entries = Buffer::heap(usize::from(BUFFERS) * size_of::<BufRingEntry>());
         let memory = Buffer::heap(usize::from(BUFFERS) * BUFFER_BYTES);
-        let mut inbox = Self { entries, memory, tail: 0 };
+        let mut inbox = Self { entries, memory, tail: 0, copies: BytesPool::default() };
         let address = inbox.entries.whole().as_mut_ptr() as u64;
         // SAFETY: the memory is aligned to pages and stays where it is until `leave`.
         unsafe { submitter.register_buf_ring_with_flags(address, BUFFERS, GROUP, 0)? };
@@ -57,7 +60,7 @@ impl Inbox {
         let mut bytes = BytesMut::new();
         if let Some(buffer) = cqueue::buffer_select(flags) {
             let came = usize::try_from(result).unwrap_or(0);
-            bytes = BytesMut::from(&self.memory.whole()[usize::from(buffer) * BUFFER_BYTES..][..came]);
+            bytes = self.copies.copy(&self.memory.whole()[usize::from(buffer) * BUFFER_BYTES..][..came]);
             self.give(buffer);
         }
         Received { bytes, more: cqueue::sock_nonempty(flags) }

@@ -1,15 +1,22 @@
-//! Whose turn it is: transfers of each class wait here until there is room for them in the device.
+//! Whose turn it is: transfers of each kind wait here until there is room for them in the device.
 
 use std::collections::VecDeque;
 
-use storage::disk::Class;
+/// Reads and writes by their class. Fsyncs have their own, so that no write waits behind a batch of them.
+#[derive(Clone, Copy)]
+pub(super) enum Lane {
+    Append,
+    Read,
+    Background,
+    Fsync,
+}
 
 #[derive(Default)]
-pub(super) struct Lanes([Lane; 3]);
+pub(super) struct Lanes([Queue; 4]);
 
-/// Transfers of one class.
+/// Transfers of one lane.
 #[derive(Default)]
-struct Lane {
+struct Queue {
     under_way: usize,
     /// Of those under way.
     bytes: usize,
@@ -22,46 +29,43 @@ struct Waiting {
 }
 
 impl Lanes {
-    pub(super) fn line_up(&mut self, class: Class, key: usize, bytes: usize) {
-        self.0[at(class)].waiting.push_back(Waiting { key, bytes });
+    pub(super) fn line_up(&mut self, lane: Lane, key: usize, bytes: usize) {
+        self.0[lane as usize].waiting.push_back(Waiting { key, bytes });
     }
 
-    /// The next transfer of a class, if it may begin.
-    pub(super) fn begin(&mut self, class: Class) -> Option<usize> {
-        let lane = &mut self.0[at(class)];
-        let bytes = lane.bytes + lane.waiting.front()?.bytes;
-        if lane.under_way == DEPTHS[at(class)] || (lane.under_way > 0 && bytes > BYTES[at(class)]) {
+    /// The next transfer of a lane, if it may begin.
+    pub(super) fn begin(&mut self, lane: Lane) -> Option<usize> {
+        let queue = &mut self.0[lane as usize];
+        let bytes = queue.bytes + queue.waiting.front()?.bytes;
+        if queue.under_way == DEPTHS[lane as usize] || (queue.under_way > 0 && bytes > BYTES[lane as usize]) {
             return None;
         }
-        (lane.under_way, lane.bytes) = (lane.under_way + 1, bytes);
-        lane.waiting.pop_front().map(|next| next.key)
+        (queue.under_way, queue.bytes) = (queue.under_way + 1, bytes);
+        queue.waiting.pop_front().map(|next| next.key)
     }
 
-    pub(super) fn end(&mut self, class: Class, bytes: usize) {
-        let lane = &mut self.0[at(class)];
-        lane.under_way -= 1;
-        lane.bytes -= bytes;
+    pub(super) fn end(&mut self, lane: Lane, bytes: usize) {
+        let queue = &mut self.0[lane as usize];
+        queue.under_way -= 1;
+        queue.bytes -= bytes;
     }
 
     /// Transfers under way, and waiting for their turn.
     pub(super) fn load(&self) -> (usize, usize) {
-        (self.0.iter().map(|lane| lane.under_way).sum(), self.0.iter().map(|lane| lane.waiting.len()).sum())
+        (
+            self.0.iter().map(|queue| queue.under_way).sum(),
+            self.0.iter().map(|queue| queue.waiting.len()).sum(),
+        )
     }
 }
 
-fn at(class: Class) -> usize {
-    match class {
-        Class::Append => 0,
-        Class::Read => 1,
-        Class::Background => 2,
-    }
-}
-
-/// Transfers of each class that may be under way at once: background work leaves the device to appends.
-const DEPTHS: [usize; 3] = [128, 32, 4];
+/// Transfers of each lane that may be under way at once: background work leaves the device to appends.
+const DEPTHS: [usize; 4] = [128, 32, 4, FSYNCS_MAX];
 /// And their bytes: an append waits in the device behind what is there already. Enough to keep a fast one busy. With a half or a
 /// quarter of the reads, producers beside a consumer that catches up were answered no sooner.
-const BYTES: [usize; 3] = [usize::MAX, 4 << 20, 4 << 20];
+const BYTES: [usize; 4] = [usize::MAX, 4 << 20, 4 << 20, usize::MAX];
+/// Each occupies one of the kernel's worker threads until it ends.
+pub(super) const FSYNCS_MAX: usize = 16;
 
 #[cfg(test)]
 mod tests {
@@ -70,22 +74,31 @@ mod tests {
     #[test]
     fn a_large_one_goes_alone_and_others_behind_it_wait() {
         let mut lanes = Lanes::default();
-        lanes.line_up(Class::Read, 1, 9 << 20);
-        lanes.line_up(Class::Read, 2, 1);
-        lanes.line_up(Class::Append, 3, 9 << 20);
-        lanes.line_up(Class::Append, 4, 9 << 20);
-        assert_eq!((lanes.begin(Class::Read), lanes.begin(Class::Read)), (Some(1), None));
-        assert_eq!((lanes.begin(Class::Append), lanes.begin(Class::Append)), (Some(3), Some(4)));
+        lanes.line_up(Lane::Read, 1, 9 << 20);
+        lanes.line_up(Lane::Read, 2, 1);
+        lanes.line_up(Lane::Append, 3, 9 << 20);
+        lanes.line_up(Lane::Append, 4, 9 << 20);
+        assert_eq!((lanes.begin(Lane::Read), lanes.begin(Lane::Read)), (Some(1), None));
+        assert_eq!((lanes.begin(Lane::Append), lanes.begin(Lane::Append)), (Some(3), Some(4)));
         assert_eq!(lanes.load(), (3, 1));
-        lanes.end(Class::Read, 9 << 20);
-        assert_eq!((lanes.begin(Class::Read), lanes.begin(Class::Read)), (Some(2), None));
+        lanes.end(Lane::Read, 9 << 20);
+        assert_eq!((lanes.begin(Lane::Read), lanes.begin(Lane::Read)), (Some(2), None));
     }
 
     #[test]
     fn background_work_is_a_few_at_a_time() {
         let mut lanes = Lanes::default();
-        (0..10).for_each(|key| lanes.line_up(Class::Background, key, 1));
-        let begun = std::iter::from_fn(|| lanes.begin(Class::Background));
+        (0..10).for_each(|key| lanes.line_up(Lane::Background, key, 1));
+        let begun = std::iter::from_fn(|| lanes.begin(Lane::Background));
         assert_eq!(begun.count(), 4);
+    }
+
+    #[test]
+    fn an_append_does_not_wait_behind_fsyncs() {
+        let mut lanes = Lanes::default();
+        (0..1000).for_each(|key| lanes.line_up(Lane::Fsync, key, 0));
+        assert_eq!(std::iter::from_fn(|| lanes.begin(Lane::Fsync)).count(), FSYNCS_MAX);
+        lanes.line_up(Lane::Append, 1000, 4096);
+        assert_eq!(lanes.begin(Lane::Append), Some(1000));
     }
 }

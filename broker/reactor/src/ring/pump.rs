@@ -23,6 +23,7 @@ use storage::disk::LocalFuture;
 use super::driver::Driver;
 use super::tasks::Due;
 use super::timers::Timers;
+use super::wakeups::Wakeups;
 use crate::machine::Shares;
 use crate::mailbox::Bell;
 use crate::seat::Seat;
@@ -47,7 +48,14 @@ impl Bell for Eventfd {
 }
 
 /// Runs until the machine stops.
-pub(super) async fn pump(seat: &Seat, driver: &Driver, timers: &Timers, breaths: &Breaths, due: &Due) {
+pub(super) async fn pump(
+    seat: &Seat,
+    driver: &Driver,
+    timers: &Timers,
+    breaths: &Breaths,
+    due: &Due,
+    wakeups: &Wakeups,
+) {
     let mailbox = seat.mailbox();
     let mut now_ns = seat.shared.clock.now_ns();
     let mut turned_ns = now_ns;
@@ -66,6 +74,11 @@ pub(super) async fn pump(seat: &Seat, driver: &Driver, timers: &Timers, breaths:
             seat.shared.files.spawn(Box::new(move || drop(file)));
         }
         let busy = more || due.any();
+        if busy {
+            wakeups.flush_overdue(now_ns);
+        } else {
+            wakeups.flush();
+        }
         if breaths.release(busy, now_ns) || busy {
             worked_ns = now_ns;
             if now_ns - turned_ns >= TURN_NS {

@@ -2,7 +2,9 @@
 
 use std::io;
 
-use io_uring::IoUring;
+use io_uring::{IoUring, Submitter};
+
+use super::lanes::FSYNCS_MAX;
 
 /// The ring, with as many of the useful flags as this kernel knows.
 pub(super) fn build() -> io::Result<IoUring> {
@@ -31,6 +33,16 @@ pub(super) fn build() -> io::Result<IoUring> {
         }
     }
     Err(refusal.expect("attempts were made"))
+}
+
+/// Raises the limit on this thread's kernel workers by as many as fsyncs can occupy. The default is four
+/// per CPU, and a write that needs a worker (to update the inode, say) would queue behind the fsyncs.
+pub(super) fn allow_workers(submitter: &Submitter<'_>) {
+    // Zero reads a limit without changing it. Kernels before 5.15 refuse, and keep their default.
+    let mut limits = [0, 0];
+    if submitter.register_iowq_max_workers(&mut limits).is_ok() {
+        let _ = submitter.register_iowq_max_workers(&mut [limits[0] + FSYNCS_MAX as u32, 0]);
+    }
 }
 
 /// Errors of entering the kernel that go by themselves: a signal, or completions waiting to be reaped.

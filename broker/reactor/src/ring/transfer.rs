@@ -12,6 +12,7 @@ use storage::buffer::Buffer;
 use storage::disk::{BLOCK_BYTES, Class, Sync};
 
 use super::file::Open;
+use super::lanes::Lane;
 
 pub(super) struct Transfer {
     /// Keeps the file open.
@@ -60,8 +61,13 @@ impl Transfer {
         Self { file, memory, position, done: 0, total, retries: 0, sync, class }
     }
 
-    pub(super) fn class(&self) -> Class {
-        self.class
+    pub(super) fn lane(&self) -> Lane {
+        match (&self.memory, self.class) {
+            (Memory::Flush, _) => Lane::Fsync,
+            (_, Class::Append) => Lane::Append,
+            (_, Class::Read) => Lane::Read,
+            (_, Class::Background) => Lane::Background,
+        }
     }
 
     /// In all.
