@@ -15,6 +15,7 @@ use storage::disk::LocalFuture;
 
 use crate::shard::Shard;
 use crate::shard::connections::Caller;
+pub(crate) use crate::shard::connections::response::Response;
 use crate::shard::member::forward::is_for_controller;
 
 mod add_offsets_to_txn;
@@ -284,27 +285,13 @@ fn too_many_groups(count: usize) -> Option<Reply> {
     (count > GROUPS_MAX).then_some(Reply::Close(Reason::Undecodable(DecodeError::TooHeavy)))
 }
 
-/// A framed answer as a gather list; record bytes are never copied into it.
-pub(crate) struct Response {
-    pub(crate) parts: Vec<Bytes>,
-}
-
-impl Response {
-    pub(crate) fn bytes(&self) -> usize {
-        self.parts.iter().map(Bytes::len).sum()
-    }
-}
-
 impl Header {
-    /// Starts a frame: length still zero, correlation id, tags of a flexible header.
-    pub(crate) fn begin(&self, capacity: usize) -> Writer {
-        let mut writer = Writer::with_capacity(capacity + 16);
-        writer.i32(0);
+    /// The response header, which follows the frame's length.
+    fn write(&self, writer: &mut Writer) {
         writer.i32(self.correlation_id);
         if self.key.response_header_version(self.version) >= 1 {
             writer.no_tags();
         }
-        writer
     }
 
     /// The framed answer, or a closed connection if it cannot be said in this version.
@@ -314,11 +301,16 @@ impl Header {
 
     /// As [`Header::reply`] with the body in another version than the request's.
     pub(crate) fn reply_in<M: Message>(&self, message: &M, version: i16) -> Reply {
-        let mut writer = self.begin(256);
-        match message.encode(&mut writer, version) {
-            Ok(()) => Reply::Now(finish(writer)),
-            Err(error) => self.unanswerable(&error),
-        }
+        self.reply_with(|writer| message.encode(writer, version))
+    }
+
+    /// As [`Header::reply`] with the body that `write_body` encodes.
+    fn reply_with(&self, write_body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>) -> Reply {
+        let encoded = Response::encode(|writer| {
+            self.write(writer);
+            write_body(writer)
+        });
+        encoded.map_or_else(|error| self.unanswerable(&error), Reply::Now)
     }
 
     /// An answer whose body is encoded already, and may be others' too.
@@ -327,7 +319,9 @@ impl Header {
             Ok(body) => body,
             Err(error) => return self.unanswerable(&error),
         };
-        let mut writer = self.begin(0);
+        let mut writer = Writer::with_capacity(16);
+        writer.i32(0);
+        self.write(&mut writer);
         let length = i32::try_from(writer.len() - 4 + body.len()).expect("an answer under 2 GiB");
         writer.written_mut()[..4].copy_from_slice(&length.to_be_bytes());
         Reply::Now(Response { parts: vec![writer.into_bytes(), body] })
@@ -338,13 +332,6 @@ impl Header {
         tracing::error!(api = self.key.name(), version = self.version, %error, "answer cannot be encoded");
         Reply::Close(Reason::Unanswerable)
     }
-}
-
-/// Fills in the frame's length.
-pub(crate) fn finish(mut writer: Writer) -> Response {
-    let length = i32::try_from(writer.len() - 4).expect("an answer under 2 GiB");
-    writer.written_mut()[..4].copy_from_slice(&length.to_be_bytes());
-    Response { parts: vec![writer.into_bytes()] }
 }
 
 /// One whole frame, without its length, to the handler of its API.

@@ -6,26 +6,22 @@
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::access::{Operation, Resource};
-use cluster::machine::ProducerEpoch;
 use protocol::error_code::ErrorCode;
 use protocol::leader_hint::NodeEndpoint;
 use protocol::primitives::EncodeError;
 use protocol::produce::{ProduceAnswer, ProduceRequestView, ProduceResponseWriter, RecordErrorAnswer};
 use protocol::records::batch::BatchView;
 use reactor::host;
-use storage::disk::LocalFuture;
 
-use super::{Caller, Header, Reason, Reply, Request, finish};
-use crate::partition::append::{Outcome, Produced};
-use crate::patience::before;
+use super::{Caller, Header, Reason, Reply, Request};
+use crate::partition::append::Outcome;
+use crate::shard::Shard;
 use crate::shard::access::Rights;
-use crate::shard::verifying::TransactionalBatch;
-use crate::shard::{PartitionId, Shard};
+use crate::shard::appends::{RequestBuilder, Terms};
 
 /// Kafka: who calls itself so may write what only brokers write otherwise.
 const ADMIN_CLIENT: &[u8] = b"__admin_client";
@@ -33,21 +29,6 @@ const ADMIN_CLIENT: &[u8] = b"__admin_client";
 /// Kafka: with one replica nobody waits for others, however little time a client gives. Here a flush is waited for, so it is
 /// given time to end.
 const PATIENCE_MIN: Duration = Duration::from_secs(1);
-
-/// What one partition's owner needs.
-struct Append {
-    produced: Produced,
-    transactional_id: Option<Arc<str>>,
-    /// Of the whole request.
-    deadline_ns: u64,
-}
-
-/// A part of the answer, in the order asked.
-enum Part {
-    Refused(Outcome),
-    /// The next of the appended ones.
-    Appended(PartitionId),
-}
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
     let (header, body) = (request.header, request.body);
@@ -60,10 +41,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
     let deadline_ns = host().now_ns() + patience.as_nanos() as u64;
     let rights = shard.rights(caller, header.key);
     let is_not_its_own = is_not_its_own(&asked, &rights);
-    let transactional_id: Option<Arc<str>> =
-        asked.transactional_id.map(|id| String::from_utf8_lossy(id).into());
-    let mut parts = Vec::with_capacity(asked.partition_count);
-    let mut works = Vec::with_capacity(asked.partition_count);
+    let mut builder = RequestBuilder::new(shard);
     for topic in asked.topics() {
         let may_write = is_not_its_own || rights.allow_topic(Operation::Write, topic.key);
         for partition in topic.partitions {
@@ -79,27 +57,19 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
                 shard.find(topic.key, partition.index)
             };
             match found {
-                Ok(id) => {
-                    let records = partition.slice_of(&body).unwrap_or_default();
-                    let transactional_id = transactional_id.clone();
-                    let produced = Produced { records, version: header.version, by_all: acks == -1 };
-                    works.push((id, Append { produced, transactional_id, deadline_ns }));
-                    parts.push(Part::Appended(id));
-                }
-                Err(error) => parts.push(Part::Refused(Outcome::refused(error))),
+                Ok(id) => builder.append(id, partition.slice_of(&body).unwrap_or_default()),
+                Err(error) => builder.refuse(error),
             }
         }
     }
-    let (appending, shard) = (shard.scatter(works, append), shard.clone());
-    let (listener, setbacks) = (caller.listener.clone(), caller.setbacks.clone());
+    let transactional_id = asked.transactional_id.map(|id| String::from_utf8_lossy(id).into());
+    let terms = Terms { version: header.version, by_all: acks == -1, transactional_id, deadline_ns };
+    let (mut appends, shard) = (builder.start(&terms), shard.clone());
+    let (listener, timer, setbacks) =
+        (caller.listener.clone(), caller.timer.clone(), caller.setbacks.clone());
     Reply::Later(Box::pin(async move {
-        let mut appended = appending.await.into_iter();
-        let mut setbacks = setbacks.borrow_mut();
-        let outcomes = parts.into_iter().map(|part| match part {
-            Part::Refused(outcome) => outcome,
-            Part::Appended(id) => setbacks.told(id, appended.next().expect("one for each piece of work")),
-        });
-        conclude(&shard, &listener, &header, acks, &body, &outcomes.collect::<Vec<_>>())
+        let outcomes = appends.outcomes(&timer, &setbacks).await;
+        conclude(&shard, &listener, &header, acks, &body, outcomes)
     }))
 }
 
@@ -117,38 +87,6 @@ fn has_transactional_records(asked: &ProduceRequestView<'_>) -> bool {
     records.any(|records| BatchView::parse(records).is_ok_and(|batch| batch.is_transactional()))
 }
 
-/// The ordered part runs here, on the partition's owner.
-fn append(shard: &Rc<Shard>, id: PartitionId, asked: Append) -> LocalFuture<'static, Outcome> {
-    match shard.partition(id) {
-        Ok(partition) => {
-            shard.metrics.produced_batches.add(1);
-            shard.metrics.produced_bytes.add(asked.produced.records.len() as u64);
-            let appending = match transactional_batch(&asked) {
-                Some(batch) => shard.append_in_transaction(id, partition, batch),
-                None => partition.append(asked.produced),
-            };
-            Box::pin(in_time(asked.deadline_ns, appending))
-        }
-        Err(error) => Box::pin(std::future::ready(Outcome::refused(error))),
-    }
-}
-
-/// What has to be known of records that belong to a transaction.
-fn transactional_batch(asked: &Append) -> Option<TransactionalBatch> {
-    let transactional_id = asked.transactional_id.clone()?;
-    let batch = BatchView::parse(&asked.produced.records).ok()?;
-    (batch.is_transactional() && batch.has_producer_id()).then(|| TransactionalBatch {
-        produced: asked.produced.clone(),
-        transactional_id,
-        producer: ProducerEpoch { producer_id: batch.producer_id(), epoch: batch.producer_epoch() },
-    })
-}
-
-/// Kafka: when the time is over the records stay where they are. They may still become durable, and a retry finds them.
-async fn in_time(deadline_ns: u64, appending: LocalFuture<'static, Outcome>) -> Outcome {
-    before(deadline_ns, appending).await.unwrap_or_else(|| Outcome::refused(ErrorCode::REQUEST_TIMED_OUT))
-}
-
 /// Kafka: with acks=0 there is no answer, and an error closes the connection.
 fn conclude(
     shard: &Shard,
@@ -163,11 +101,7 @@ fn conclude(
         let failed = outcomes.iter().any(|outcome| is_refused(outcome.error));
         return if failed { Reply::Close(Reason::ProduceFailed) } else { Reply::Nothing };
     }
-    let mut writer = header.begin(64 * outcomes.len());
-    match write_answer(shard, listener, header, body, outcomes, &mut writer) {
-        Ok(()) => Reply::Now(finish(writer)),
-        Err(error) => header.unanswerable(&error),
-    }
+    header.reply_with(|writer| write_answer(shard, listener, header, body, outcomes, writer))
 }
 
 fn write_answer(
@@ -219,38 +153,4 @@ fn write_answer(
 
 fn record_error((batch_index, message): &(i32, String)) -> RecordErrorAnswer<'_> {
     RecordErrorAnswer { batch_index: *batch_index, message: Some(message) }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::future::{pending, ready};
-    use std::sync::Arc;
-    use std::sync::atomic::{AtomicBool, Ordering};
-
-    use reactor::{Kind, Pin, Plan};
-
-    use super::*;
-
-    #[test]
-    fn a_disk_that_hangs_is_waited_for_no_longer_than_asked() {
-        let is_done = Arc::new(AtomicBool::new(false));
-        let plan = Plan { kind: Kind::Portable, pin: Pin::Off, ..Plan::new(1, Vec::new()) };
-        let said = is_done.clone();
-        let main = move || -> LocalFuture<'static, ()> {
-            let said = said.clone();
-            Box::pin(async move {
-                let deadline_ns = host().now_ns() + 20_000_000;
-                let hung = in_time(deadline_ns, Box::pin(pending())).await;
-                let refused =
-                    in_time(deadline_ns, Box::pin(ready(Outcome::refused(ErrorCode::INVALID_RECORD)))).await;
-                let errors = (hung.error, refused.error);
-                said.store(
-                    errors == (ErrorCode::REQUEST_TIMED_OUT, ErrorCode::INVALID_RECORD),
-                    Ordering::Relaxed,
-                );
-            })
-        };
-        reactor::start(plan, Arc::new(main)).unwrap().join().unwrap();
-        assert!(is_done.load(Ordering::Relaxed));
-    }
 }

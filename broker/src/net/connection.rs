@@ -2,13 +2,13 @@
 
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use reactor::{Socket, host};
+use bytes::{Buf, Bytes};
+use reactor::{Conn, Socket, host};
 
 use super::follow::Follow;
 use super::frames::{BadFrame, Frames};
@@ -24,6 +24,9 @@ use crate::transport::tls::Session;
 const LAST_ANSWER_MAX: Duration = Duration::from_secs(5);
 /// How often a client of which nothing is read is looked after.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Responses up to these limits are first offered to the socket directly, which needs no boxed future.
+const DIRECT_PARTS_MAX: usize = 32;
+const DIRECT_BYTES_MAX: usize = 64 << 10;
 
 /// A connection and its answers.
 pub(crate) struct Served {
@@ -188,7 +191,7 @@ impl Served {
     async fn write_answers(&self) {
         let Self { shard, connection, replies, .. } = self;
         loop {
-            let batch = match replies.next().await {
+            let mut batch = match replies.next().await {
                 Next::Write(batch) => batch,
                 Next::Done(reason) => {
                     if let Some(reason) = reason {
@@ -198,7 +201,11 @@ impl Served {
                 }
             };
             self.is_sending.set(true);
-            let written = connection.conn.write(&batch.parts).await;
+            let parts = &mut batch.responses.parts;
+            let written = match write_directly(&*connection.conn, parts) {
+                Ok(()) if !parts.is_empty() => connection.conn.write(parts).await,
+                written => written,
+            };
             self.is_sending.set(false);
             replies.written(&batch);
             connection.under_way.set(replies.len());
@@ -212,10 +219,28 @@ impl Served {
             for (timing, bytes) in &batch.timings {
                 shard.metrics.request_ended(timing, *bytes, now_ns);
             }
+            batch.recycle();
         }
         replies.end();
         connection.conn.close();
     }
+}
+
+/// Writes what the socket takes without waiting, and removes that from `parts`.
+fn write_directly(conn: &dyn Conn, parts: &mut Vec<Bytes>) -> io::Result<()> {
+    if parts.len() > DIRECT_PARTS_MAX || parts.iter().map(Bytes::len).sum::<usize>() > DIRECT_BYTES_MAX {
+        return Ok(());
+    }
+    let mut slices = [IoSlice::new(&[]); DIRECT_PARTS_MAX];
+    slices.iter_mut().zip(&*parts).for_each(|(slice, part)| *slice = IoSlice::new(part));
+    let mut written = conn.write_now(&slices[..parts.len()])?;
+    parts.retain_mut(|part| {
+        let bytes = written.min(part.len());
+        part.advance(bytes);
+        written -= bytes;
+        !part.is_empty()
+    });
+    Ok(())
 }
 
 /// A connection that leaves for another core.

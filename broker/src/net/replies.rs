@@ -5,11 +5,11 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::task::{Context, Poll, Waker};
 
-use bytes::Bytes;
 use storage::disk::LocalFuture;
 
 use crate::api::{Reason, Reply, Response};
 use crate::metrics::Timing;
+use crate::shard::spares::Spares;
 
 /// Requests of one connection that may be under way at once.
 const PIPELINE_MAX: usize = 128;
@@ -18,6 +18,12 @@ const QUEUED_BYTES_MAX: usize = 64 << 20;
 /// One gather write takes at most so many pieces and about so many bytes.
 const WRITE_PARTS_MAX: usize = 256;
 const WRITE_BYTES_MAX: usize = 1 << 20;
+
+// Most connections are idle most of the time, and hold none of these meanwhile.
+thread_local! {
+    static QUEUES: Spares<Queued> = Spares::default();
+    static TIMINGS: Spares<(Timing, usize)> = Spares::default();
+}
 
 enum Entry {
     Ready(Response),
@@ -48,14 +54,30 @@ pub(crate) enum Next {
 }
 
 /// Answers that go out with one write.
-#[derive(Default)]
 pub(crate) struct Batch {
-    pub(crate) parts: Vec<Bytes>,
+    /// All of them, back to back.
+    pub(crate) responses: Response,
     pub(crate) timings: Vec<(Timing, usize)>,
     held_bytes: usize,
 }
 
 impl Batch {
+    fn new() -> Self {
+        Self { responses: Response::empty(), timings: TIMINGS.with(Spares::take), held_bytes: 0 }
+    }
+
+    fn add(&mut self, mut response: Response, held_bytes: usize, timing: Timing) {
+        self.held_bytes += held_bytes;
+        self.timings.push((timing, response.bytes()));
+        self.responses.parts.append(&mut response.parts);
+        response.recycle();
+    }
+
+    pub(crate) fn recycle(self) {
+        self.responses.recycle();
+        TIMINGS.with(|spares| spares.give(self.timings));
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.timings.iter().map(|(_, bytes)| bytes).sum()
     }
@@ -93,7 +115,11 @@ impl Replies {
             last @ (Reply::Close(_) | Reply::Last(_)) => (Entry::Waiting(Box::pin(async move { last })), 0),
         };
         self.held_bytes.set(self.held_bytes.get() + held_bytes);
-        self.queue.borrow_mut().push_back(Queued { entry, held_bytes, timing });
+        let mut queue = self.queue.borrow_mut();
+        if queue.capacity() == 0 {
+            *queue = QUEUES.with(Spares::take).into();
+        }
+        queue.push_back(Queued { entry, held_bytes, timing });
         !closes
     }
 
@@ -129,9 +155,9 @@ impl Replies {
     }
 
     fn poll_next(&self, context: &mut Context<'_>) -> Poll<Next> {
-        let mut batch = Batch::default();
-        let mut bytes = 0;
-        while batch.parts.len() < WRITE_PARTS_MAX && bytes < WRITE_BYTES_MAX {
+        let mut batch: Option<Batch> = None;
+        let (mut parts, mut bytes) = (0, 0);
+        while parts < WRITE_PARTS_MAX && bytes < WRITE_BYTES_MAX {
             // Taken out while it is polled: a handler's future may come back to this queue.
             let Some(queued) = self.queue.borrow_mut().pop_front() else { break };
             let Queued { entry, held_bytes, timing } = queued;
@@ -150,7 +176,7 @@ impl Replies {
                         self.queue.borrow_mut().push_front(closing);
                         response
                     }
-                    Poll::Ready(Reply::Close(reason)) if batch.parts.is_empty() => {
+                    Poll::Ready(Reply::Close(reason)) if batch.is_none() => {
                         return Poll::Ready(Next::Done(Some(reason)));
                     }
                     Poll::Ready(Reply::Close(reason)) => {
@@ -165,13 +191,11 @@ impl Replies {
                     Poll::Ready(Reply::Later(_)) => unreachable!("a waiting part resolves to an answer"),
                 },
             };
-            let answer_bytes = response.bytes();
-            bytes += answer_bytes;
-            batch.held_bytes += held_bytes;
-            batch.parts.extend(response.parts);
-            batch.timings.push((timing, answer_bytes));
+            parts += response.parts.len();
+            bytes += response.bytes();
+            batch.get_or_insert_with(Batch::new).add(response, held_bytes, timing);
         }
-        if !batch.parts.is_empty() {
+        if let Some(batch) = batch {
             return Poll::Ready(Next::Write(batch));
         }
         let mut queue = self.queue.borrow_mut();
@@ -179,8 +203,7 @@ impl Replies {
             if self.ended.get() {
                 return Poll::Ready(Next::Done(None));
             }
-            // Most connections are quiet most of the time.
-            *queue = VecDeque::new();
+            QUEUES.with(|spares| spares.give(std::mem::take(&mut *queue).into()));
         }
         Poll::Pending
     }

@@ -1,7 +1,9 @@
 //! Leader side of produce: Kafka's checks, then the log. The synchronous part fixes the order.
 
 use std::borrow::Cow;
+use std::pin::Pin;
 use std::rc::Rc;
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
@@ -12,8 +14,10 @@ use protocol::records::record::RecordError;
 use reactor::host;
 use storage::Error;
 use storage::disk::{Class, LocalFuture};
-use storage::log::{AppendError, Appended, Log, Offsets, Stamp};
+use storage::log::{AppendError, Appended, Durable, Log, Offsets, Stamp};
 
+use super::home::Home;
+use super::waiters::Wait;
 use super::{Partition, error_code};
 use crate::promise::{Promise, aside, promise};
 
@@ -72,10 +76,78 @@ pub(crate) struct Produced {
     pub(crate) by_all: bool,
 }
 
+/// Resolves when appended records are durable, or refused. It makes progress without being polled, and
+/// allocates only for an append that has to wait for its turn.
+pub(crate) struct Appending(Stage);
+
+enum Stage {
+    /// Not in the log yet.
+    Deferred(LocalFuture<'static, Appending>),
+    Flushing(Flushing),
+    Replicating(Wait, Appended),
+    /// None once the outcome has been returned.
+    Done(Option<Outcome>),
+}
+
+struct Flushing {
+    durable: Durable,
+    /// For acks=all, if other replicas lack the records.
+    replicated: Option<Wait>,
+    appended: Appended,
+    partition: Rc<Partition>,
+    home: Rc<Home>,
+    began_ns: u64,
+}
+
+impl Appending {
+    pub(crate) fn refused(outcome: Outcome) -> Self {
+        Self(Stage::Done(Some(outcome)))
+    }
+
+    pub(crate) fn deferred(appended: impl Future<Output = Self> + 'static) -> Self {
+        Self(Stage::Deferred(Box::pin(appended)))
+    }
+}
+
+impl Future for Appending {
+    type Output = Outcome;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Outcome> {
+        loop {
+            self.0 = match &mut self.0 {
+                Stage::Deferred(appended) => ready!(appended.as_mut().poll(context)).0,
+                Stage::Flushing(flushing) => ready!(flushing.poll(context)),
+                Stage::Replicating(wait, appended) => {
+                    let replicated = ready!(Pin::new(wait).poll(context));
+                    Stage::Done(Some(replicated.map_or_else(Outcome::refused, |()| accepted(appended))))
+                }
+                Stage::Done(outcome) => return Poll::Ready(outcome.take().expect("it is ready once")),
+            };
+        }
+    }
+}
+
+impl Flushing {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Stage> {
+        let durable = ready!(Pin::new(&mut self.durable).poll(context));
+        self.home.metrics.became_durable(host().now_ns() - self.began_ns);
+        Poll::Ready(match (durable, self.replicated.take()) {
+            (Ok(()), Some(wait)) => Stage::Replicating(wait, self.appended),
+            (Ok(()), None) => Stage::Done(Some(accepted(&self.appended))),
+            (Err(error), _) => {
+                if error.passes() && self.home.may_tell_of_shortage() {
+                    tracing::error!(partition = %self.partition.dir, %error, "records are refused for now");
+                }
+                Stage::Done(Some(Outcome::refused(error_code(&error))))
+            }
+        })
+    }
+}
+
 /// An append whose turn has not come: its log is not open yet, or a batch takes long to look through.
 pub(super) struct Queued {
     produced: Produced,
-    appended: Promise<Result<LocalFuture<'static, Outcome>, Outcome>>,
+    appended: Promise<Appending>,
 }
 
 /// Why a batch is not in the log.
@@ -94,12 +166,12 @@ impl From<Outcome> for Stopped {
 impl Partition {
     /// Appends one produce request's records. What happens before this returns is the ordered part;
     /// the future resolves when the records are on stable storage, or refused.
-    pub(crate) fn append(self: &Rc<Self>, produced: Produced) -> LocalFuture<'static, Outcome> {
+    pub(crate) fn append(self: &Rc<Self>, produced: Produced) -> Appending {
         let is_next = self.queued.borrow().is_empty();
         if let Some(log) = self.log().filter(|_| is_next) {
             match self.append_to(&log, &produced) {
                 Ok(appended) => return self.durable(&log, appended, produced.by_all),
-                Err(Stopped::Refused(outcome)) => return Box::pin(std::future::ready(outcome)),
+                Err(Stopped::Refused(outcome)) => return Appending::refused(outcome),
                 Err(Stopped::TakesLong) => {}
             }
         }
@@ -108,12 +180,7 @@ impl Partition {
         if is_next {
             host().spawn(Class::Append, Box::pin(self.clone().append_queued()));
         }
-        Box::pin(async move {
-            match promised.await {
-                Ok(durable) => durable.await,
-                Err(outcome) => outcome,
-            }
-        })
+        Appending::deferred(promised)
     }
 
     pub(super) fn has_queued_batch_of(&self, producer_id: i64) -> bool {
@@ -126,17 +193,14 @@ impl Partition {
         loop {
             let next = self.queued.borrow().front().map(|next| next.produced.clone());
             let Some(produced) = next else { return };
-            let appended = self.append_in_turn(produced).await;
+            let appended = self.append_in_turn(produced).await.unwrap_or_else(Appending::refused);
             // Order: it leaves the queue once it is in the log, so that nobody who comes meanwhile gets ahead of it.
             let done = self.queued.borrow_mut().pop_front().expect("only this task takes out");
             done.appended.fulfil(appended);
         }
     }
 
-    async fn append_in_turn(
-        self: &Rc<Self>,
-        produced: Produced,
-    ) -> Result<LocalFuture<'static, Outcome>, Outcome> {
+    async fn append_in_turn(self: &Rc<Self>, produced: Produced) -> Result<Appending, Outcome> {
         let mut log = self.opened().await.map_err(|error| Outcome::refused(error_code(&error)))?;
         let by_all = produced.by_all;
         let appended = match self.append_to(&log, &produced) {
@@ -210,32 +274,17 @@ impl Partition {
     }
 
     /// Waits until the records are on stable storage, here or, if so wanted, on all replicas in sync.
-    fn durable(
-        self: &Rc<Self>,
-        log: &Rc<Log>,
-        appended: Appended,
-        by_all: bool,
-    ) -> LocalFuture<'static, Outcome> {
+    fn durable(self: &Rc<Self>, log: &Rc<Log>, appended: Appended, by_all: bool) -> Appending {
         // Order: asked in the turn of the append, or the offsets could be another batch's by then.
-        let durable = log.durable(appended.last_offset + 1);
-        let replicated = (by_all && !self.is_alone()).then(|| self.replicated(log, appended.last_offset + 1));
-        let (this, home, began_ns) = (self.clone(), self.home(), host().now_ns());
-        Box::pin(async move {
-            let durable = durable.await;
-            home.metrics.became_durable(host().now_ns() - began_ns);
-            if let Err(error) = &durable
-                && error.passes()
-                && home.may_tell_of_shortage()
-            {
-                tracing::error!(partition = %this.dir, %error, "records are refused for now");
-            }
-            if let (Ok(()), Some(replicated)) = (&durable, replicated)
-                && let Err(error) = replicated.await
-            {
-                return Outcome::refused(error);
-            }
-            outcome(durable, &appended)
-        })
+        let next_offset = appended.last_offset + 1;
+        Appending(Stage::Flushing(Flushing {
+            durable: log.durable(next_offset),
+            replicated: by_all.then(|| self.replica_wait(log, next_offset)).flatten(),
+            appended,
+            partition: self.clone(),
+            home: self.home(),
+            began_ns: host().now_ns(),
+        }))
     }
 }
 
@@ -272,16 +321,11 @@ pub(crate) fn refusal_code(error: &AppendError) -> ErrorCode {
     }
 }
 
-fn outcome(durable: Result<(), Error>, appended: &Appended) -> Outcome {
-    match durable {
-        Ok(()) => Outcome {
-            error: ErrorCode::NONE,
-            base_offset: appended.base_offset,
-            log_append_time_ms: appended.log_append_time,
-            log_start_offset: appended.log_start_offset,
-            message: None,
-            record_errors: Vec::new(),
-        },
-        Err(error) => Outcome::refused(error_code(&error)),
+fn accepted(appended: &Appended) -> Outcome {
+    Outcome {
+        base_offset: appended.base_offset,
+        log_append_time_ms: appended.log_append_time,
+        log_start_offset: appended.log_start_offset,
+        ..Outcome::refused(ErrorCode::NONE)
     }
 }

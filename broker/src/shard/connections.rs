@@ -22,6 +22,8 @@ use crate::security::login::Login;
 use crate::transport::failure::HandshakeLog;
 use crate::transport::tls::{Session, Tls};
 
+pub(crate) mod response;
+
 /// One client's connection.
 pub(crate) struct Connection {
     pub(crate) conn: Rc<dyn Conn>,

@@ -8,7 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use foldhash::HashMap;
-use reactor::host;
+use reactor::{Job, host};
 use storage::disk::{Class, LocalFuture};
 
 use super::timed::timed;
@@ -61,6 +61,15 @@ impl Mailbox {
         self.asked.take()
     }
 
+    /// The request being handled has work on this core.
+    pub(super) fn note_own_work(&self) {
+        self.asked.set(Asked::Others);
+    }
+
+    pub(super) fn add_spent_ns(&self, spent_ns: u64) {
+        self.spent_ns.set(self.spent_ns.get() + spent_ns);
+    }
+
     /// What other cores have spent on what this one waited for, since this was last taken.
     pub(crate) fn take_spent_ns(&self) -> u64 {
         self.spent_ns.take()
@@ -80,14 +89,13 @@ impl Shard {
         F: FnOnce(&Rc<Self>) -> LocalFuture<'static, R> + Send + 'static,
     {
         if core == self.core {
-            self.mailbox.asked.set(Asked::Others);
+            self.mailbox.note_own_work();
             return work(self);
         }
         let (number, promised) = self.mailbox.expect();
         let from = self.core;
-        self.metrics.hops.add(1);
         let is_timed = self.quotas.are_set();
-        let woken = host().send(
+        self.post(
             core,
             Box::new(move || {
                 let began_ns = if is_timed { host().now_ns() } else { 0 };
@@ -107,15 +115,20 @@ impl Shard {
                 );
             }),
         );
-        self.mailbox.asked.set(self.mailbox.asked.get().and(core, woken));
         Box::pin(async move {
             let (given, spent_ns) = promised.await;
             if spent_ns > 0 {
-                let mailbox = &here().mailbox;
-                mailbox.spent_ns.set(mailbox.spent_ns.get() + spent_ns);
+                here().mailbox.add_spent_ns(spent_ns);
             }
             *given.downcast::<R>().expect("the work's own answer")
         })
+    }
+
+    /// Sends work to another core, and counts it.
+    pub(super) fn post(&self, core: usize, job: Job) {
+        self.metrics.hops.add(1);
+        let woken = host().send(core, job);
+        self.mailbox.asked.set(self.mailbox.asked.get().and(core, woken));
     }
 
     /// Runs `work` on every core and waits until all have.

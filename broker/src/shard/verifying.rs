@@ -5,7 +5,6 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
-use std::future::ready;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -14,10 +13,10 @@ use cluster::transactions::{AddPartitions, ClientVersion};
 use foldhash::HashMap;
 use protocol::error_code::ErrorCode;
 use reactor::host;
-use storage::disk::{Class, LocalFuture};
+use storage::disk::Class;
 
 use super::{PartitionId, Shard};
-use crate::partition::append::{Outcome, Produced};
+use crate::partition::append::{Appending, Outcome, Produced};
 use crate::partition::{Partition, error_code};
 use crate::promise::{Promise, promise};
 
@@ -53,7 +52,7 @@ struct Queued {
     id: PartitionId,
     partition: Rc<Partition>,
     batch: TransactionalBatch,
-    appended: Promise<LocalFuture<'static, Outcome>>,
+    appended: Promise<Appending>,
 }
 
 /// Notes whether a producer's transaction ends in one of some partitions, for as long as it is held.
@@ -136,7 +135,7 @@ impl Shard {
         id: PartitionId,
         partition: Rc<Partition>,
         batch: TransactionalBatch,
-    ) -> LocalFuture<'static, Outcome> {
+    ) -> Appending {
         let producer_id = batch.producer.producer_id;
         let mut queues = self.verifying.queues.borrow_mut();
         let is_first = !queues.contains_key(&producer_id);
@@ -148,7 +147,7 @@ impl Shard {
         if is_first {
             host().spawn(Class::Append, Box::pin(self.clone().verify(producer_id)));
         }
-        Box::pin(async move { promised.await.await })
+        Appending::deferred(promised)
     }
 
     async fn verify(self: Rc<Self>, producer_id: i64) {
@@ -165,7 +164,7 @@ impl Shard {
             for (Queued { partition, batch, appended, .. }, error) in next.into_iter().zip(errors) {
                 appended.fulfil(match error {
                     ErrorCode::NONE => partition.append(batch.produced),
-                    error => Box::pin(ready(Outcome::refused(error))),
+                    error => Appending::refused(Outcome::refused(error)),
                 });
             }
         }

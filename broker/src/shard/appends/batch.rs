@@ -1,0 +1,170 @@
+//! The part of a produce request that one core owns: appended at once, then awaited as a whole.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use cluster::machine::ProducerEpoch;
+use protocol::error_code::ErrorCode;
+use protocol::records::batch::BatchView;
+
+use crate::partition::append::{Appending, Outcome, Produced};
+use crate::patience::Timer;
+use crate::shard::verifying::TransactionalBatch;
+use crate::shard::{PartitionId, Shard};
+
+/// What holds for all partitions of a request.
+#[derive(Clone)]
+pub(crate) struct Terms {
+    pub(crate) version: i16,
+    /// acks=all.
+    pub(crate) by_all: bool,
+    pub(crate) transactional_id: Option<Arc<str>>,
+    pub(crate) deadline_ns: u64,
+}
+
+/// One partition of a request. It carries the records to their core and the outcome back.
+pub(super) struct Entry {
+    /// In the request.
+    pub(super) position: usize,
+    pub(super) id: PartitionId,
+    records: Bytes,
+    pub(super) outcome: Outcome,
+}
+
+impl Entry {
+    /// Kafka: after a timeout the records stay in the log. They may become durable, and a retry finds them.
+    pub(super) fn new(position: usize, id: PartitionId, records: Bytes) -> Self {
+        Self { position, id, records, outcome: Outcome::refused(ErrorCode::REQUEST_TIMED_OUT) }
+    }
+}
+
+pub(super) struct Batch {
+    entries: Vec<Entry>,
+    /// One for each entry.
+    waits: Vec<Appending>,
+    /// The entries before this one have their outcomes.
+    next: usize,
+    deadline_ns: u64,
+}
+
+impl Batch {
+    pub(super) fn append(shard: &Rc<Shard>, mut entries: Vec<Entry>, terms: &Terms) -> Self {
+        let mut waits = shard.appends.spare_waits.take();
+        waits.extend(
+            entries.iter_mut().map(|it| append(shard, it.id, std::mem::take(&mut it.records), terms)),
+        );
+        Self { entries, waits, next: 0, deadline_ns: terms.deadline_ns }
+    }
+
+    /// Waits for all outcomes, or until the deadline. Call it once.
+    pub(super) async fn finish(&mut self, shard: &Shard, timer: &Timer) -> Vec<Entry> {
+        poll_fn(|context| self.poll(timer, context)).await;
+        shard.appends.spare_waits.give(std::mem::take(&mut self.waits));
+        std::mem::take(&mut self.entries)
+    }
+
+    /// Only the first unfinished append is polled: the others make progress without it.
+    fn poll(&mut self, timer: &Timer, context: &mut Context<'_>) -> Poll<()> {
+        let mut is_expired = false;
+        while let Some(wait) = self.waits.get_mut(self.next) {
+            match Pin::new(wait).poll(context) {
+                Poll::Ready(outcome) => self.entries[self.next].outcome = outcome,
+                Poll::Pending if is_expired || timer.poll_until(self.deadline_ns, context).is_ready() => {
+                    is_expired = true;
+                }
+                Poll::Pending => return Poll::Pending,
+            }
+            self.next += 1;
+        }
+        Poll::Ready(())
+    }
+}
+
+fn append(shard: &Rc<Shard>, id: PartitionId, records: Bytes, terms: &Terms) -> Appending {
+    let partition = match shard.partition(id) {
+        Ok(partition) => partition,
+        Err(error) => return Appending::refused(Outcome::refused(error)),
+    };
+    shard.metrics.produced_batches.add(1);
+    shard.metrics.produced_bytes.add(records.len() as u64);
+    let produced = Produced { records, version: terms.version, by_all: terms.by_all };
+    match transactional_batch(&produced, terms) {
+        Some(batch) => shard.append_in_transaction(id, partition, batch),
+        None => partition.append(produced),
+    }
+}
+
+/// None for records that belong to no transaction.
+fn transactional_batch(produced: &Produced, terms: &Terms) -> Option<TransactionalBatch> {
+    let transactional_id = terms.transactional_id.as_ref()?;
+    let batch = BatchView::parse(&produced.records).ok()?;
+    (batch.is_transactional() && batch.has_producer_id()).then(|| TransactionalBatch {
+        produced: produced.clone(),
+        transactional_id: transactional_id.clone(),
+        producer: ProducerEpoch { producer_id: batch.producer_id(), epoch: batch.producer_epoch() },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+    use std::time::Duration;
+
+    use protocol::ids::Uuid;
+    use reactor::{Plan, host};
+    use storage::disk::LocalFuture;
+
+    use super::*;
+    use crate::patience::within;
+
+    const DONE: ErrorCode = ErrorCode::INVALID_RECORD;
+    const TIMED_OUT: ErrorCode = ErrorCode::REQUEST_TIMED_OUT;
+
+    fn done() -> Appending {
+        Appending::refused(Outcome::refused(DONE))
+    }
+
+    fn hung() -> Appending {
+        Appending::deferred(pending())
+    }
+
+    /// Finishes after some milliseconds.
+    fn slow(time_ms: u64) -> Appending {
+        Appending::deferred(async move {
+            host().sleep(Duration::from_millis(time_ms)).await;
+            done()
+        })
+    }
+
+    async fn errors(timer: &Timer, timeout_ms: u64, waits: Vec<Appending>) -> Vec<ErrorCode> {
+        let id = PartitionId { topic: Uuid([1; 16]), index: 0 };
+        let entries = (0..waits.len()).map(|position| Entry::new(position, id, Bytes::new())).collect();
+        let deadline_ns = host().now_ns() + timeout_ms * 1_000_000;
+        let mut batch = Batch { entries, waits, next: 0, deadline_ns };
+        let finished = poll_fn(|context| batch.poll(timer, context));
+        within(Duration::from_secs(60), finished).await.unwrap();
+        batch.entries.iter().map(|entry| entry.outcome.error).collect()
+    }
+
+    #[test]
+    fn only_unfinished_partitions_time_out_and_each_request_at_its_own_deadline() {
+        let main = || -> LocalFuture<'static, ()> {
+            Box::pin(async {
+                let timer = Timer::default();
+                // Leaves the timer set to a later deadline than the next request's.
+                assert_eq!(errors(&timer, 3_600_000, vec![slow(1)]).await, [DONE]);
+                let mixed = vec![done(), hung(), done(), hung()];
+                assert_eq!(errors(&timer, 20, mixed).await, [DONE, TIMED_OUT, DONE, TIMED_OUT]);
+                // Leaves it set to an earlier one.
+                errors(&timer, 20, vec![slow(1)]).await;
+                assert_eq!(errors(&timer, 3_600_000, vec![slow(50)]).await, [DONE]);
+            })
+        };
+        let plan = Plan { pin: reactor::Pin::Off, ..Plan::new(1, Vec::new()) };
+        reactor::start(plan, Arc::new(main)).unwrap().join().unwrap();
+    }
+}

@@ -1,0 +1,95 @@
+//! Tasks that await a batch from another core and send its outcomes back. Each is reused with its timer,
+//! so a request spawns nothing, and a group commit wakes only the tasks whose batches it concerns.
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::task::{Poll, Waker};
+
+use reactor::host;
+use storage::disk::Class;
+
+use super::batch::{Batch, Entry, Terms};
+use crate::patience::Timer;
+use crate::shard::timed::timed;
+use crate::shard::{Shard, here};
+
+/// Further tasks end when their batch is done.
+const IDLE_MAX: usize = 256;
+
+/// Where a batch came from.
+#[derive(Clone, Copy)]
+pub(super) struct Origin {
+    pub(super) core: usize,
+    pub(super) number: u64,
+    /// The time spent on it counts towards a quota.
+    pub(super) is_timed: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Responders {
+    idle: RefCell<Vec<Rc<Responder>>>,
+}
+
+#[derive(Default)]
+struct Responder {
+    work: Cell<Option<Work>>,
+    waker: Cell<Option<Waker>>,
+}
+
+struct Work {
+    origin: Origin,
+    batch: Batch,
+    spent_ns: u64,
+}
+
+/// Appends a batch from another core, and hands it to a responder.
+pub(super) fn serve(shard: &Rc<Shard>, origin: Origin, entries: Vec<Entry>, terms: &Terms) {
+    let began_ns = origin.is_timed.then(|| host().now_ns());
+    let batch = Batch::append(shard, entries, terms);
+    let spent_ns = began_ns.map_or(0, |began_ns| host().now_ns() - began_ns);
+    let idle = shard.appends.responders.idle.borrow_mut().pop();
+    let responder = idle.unwrap_or_else(|| {
+        let responder = Rc::<Responder>::default();
+        host().spawn(Class::Append, Box::pin(responder.clone().run()));
+        responder
+    });
+    responder.work.set(Some(Work { origin, batch, spent_ns }));
+    if let Some(waker) = responder.waker.take() {
+        waker.wake();
+    }
+}
+
+impl Responder {
+    async fn run(self: Rc<Self>) {
+        let timer = Timer::default();
+        loop {
+            let Work { origin, mut batch, spent_ns } = self.next_work().await;
+            let (shard, spent_ns) = (here(), Cell::new(spent_ns));
+            let finishing = batch.finish(&shard, &timer);
+            let entries = if origin.is_timed {
+                timed(finishing, |time_ns| spent_ns.set(spent_ns.get() + time_ns)).await
+            } else {
+                finishing.await
+            };
+            let deliver = move || here().appends.deliver(origin.number, entries, spent_ns.get());
+            host().send(origin.core, Box::new(deliver));
+            let mut idle = shard.appends.responders.idle.borrow_mut();
+            if idle.len() == IDLE_MAX {
+                return;
+            }
+            idle.push(self.clone());
+        }
+    }
+
+    async fn next_work(&self) -> Work {
+        poll_fn(|context| {
+            let Some(work) = self.work.take() else {
+                self.waker.set(Some(context.waker().clone()));
+                return Poll::Pending;
+            };
+            Poll::Ready(work)
+        })
+        .await
+    }
+}

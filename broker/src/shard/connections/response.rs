@@ -1,0 +1,58 @@
+//! A framed response, and the memory that a core reuses for small ones.
+
+use std::cell::RefCell;
+
+use bytes::Bytes;
+use protocol::primitives::{EncodeError, Writer};
+use reactor::BytesPool;
+
+use crate::shard::spares::Spares;
+
+/// Up to this size a response is copied into pooled memory, and the buffer it was encoded in is kept.
+const POOLED_BYTES_MAX: usize = 16 << 10;
+
+thread_local! {
+    static ENCODING: Spares<u8> = Spares::default();
+    static FRAMES: RefCell<BytesPool> = RefCell::default();
+    static PARTS: Spares<Bytes> = Spares::default();
+}
+
+/// A gather list; record bytes are never copied into it.
+pub(crate) struct Response {
+    pub(crate) parts: Vec<Bytes>,
+}
+
+impl Response {
+    pub(crate) fn empty() -> Self {
+        Self { parts: PARTS.with(Spares::take) }
+    }
+
+    /// A frame of what `write` encodes, after its length.
+    pub(crate) fn encode(
+        write: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
+    ) -> Result<Self, EncodeError> {
+        let mut writer = Writer::append_to(ENCODING.with(Spares::take));
+        writer.i32(0);
+        write(&mut writer)?;
+        let mut frame = writer.into_vec();
+        let length = i32::try_from(frame.len() - 4).expect("a response under 2 GiB");
+        frame[..4].copy_from_slice(&length.to_be_bytes());
+        let mut response = Self::empty();
+        if frame.len() > POOLED_BYTES_MAX {
+            response.parts.push(frame.into());
+        } else {
+            response.parts.push(FRAMES.with_borrow_mut(|pool| pool.copy(&frame)).freeze());
+            ENCODING.with(|spares| spares.give(frame));
+        }
+        Ok(response)
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.parts.iter().map(Bytes::len).sum()
+    }
+
+    /// Keeps the list for another response.
+    pub(crate) fn recycle(self) {
+        PARTS.with(|spares| spares.give(self.parts));
+    }
+}
