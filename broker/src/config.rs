@@ -148,7 +148,7 @@ pub(crate) struct LogCleaner {
 pub(crate) struct Core {
     pub(crate) plan: CorePlan,
     pub(crate) tail_cache_bytes: usize,
-    pub(crate) commit_log_bytes: u64,
+    pub(crate) commit_log: storage::commit_log::Limits,
 }
 
 /// When a record counts as written.
@@ -264,9 +264,9 @@ impl Config {
         self.cores[core].tail_cache_bytes
     }
 
-    /// Zero for no commit log.
-    pub(crate) fn commit_log_bytes(&self, core: usize) -> u64 {
-        self.cores[core].commit_log_bytes
+    /// None if the core has no commit log.
+    pub(crate) fn commit_log_limits(&self, core: usize) -> Option<storage::commit_log::Limits> {
+        Some(self.cores[core].commit_log).filter(|it| it.file_bytes > 0 && it.segment_write_bytes > 0)
     }
 
     pub(crate) fn shutdown_timeout(&self) -> Duration {

@@ -19,6 +19,7 @@ use storage::{Error, catalogue, folder, retention};
 pub(crate) mod append;
 pub(crate) mod cuts;
 pub(crate) mod decision;
+mod flush;
 pub(crate) mod follow;
 pub(crate) mod home;
 mod isr_changes;
@@ -85,7 +86,7 @@ pub(crate) struct Partition {
     queued: RefCell<VecDeque<append::Queued>>,
     late_markers: transactions::LateMarkers,
     subscribers: subscribers::Subscribers,
-    flushing: Cell<bool>,
+    flush_began_ns: Cell<u64>,
     sweeping: Cell<bool>,
 }
 
@@ -117,7 +118,7 @@ impl Partition {
             queued: RefCell::default(),
             late_markers: transactions::LateMarkers::default(),
             subscribers: subscribers::Subscribers::default(),
-            flushing: Cell::new(false),
+            flush_began_ns: Cell::new(0),
             sweeping: Cell::new(false),
         }
     }
@@ -307,30 +308,6 @@ impl Partition {
             }
         };
         host().spawn(Class::Background, Box::pin(telling));
-    }
-
-    /// Sees to it that everything appended becomes durable: one flush at a time, whatever is appended
-    /// while a write is in flight joins the next.
-    fn flush(self: &Rc<Self>, log: &Rc<Log>) {
-        if self.flushing.replace(true) {
-            return;
-        }
-        let (this, log) = (self.clone(), log.clone());
-        host().spawn(
-            Class::Append,
-            Box::pin(async move {
-                while log.needs_flush() {
-                    let began_ns = host().now_ns();
-                    let flushed = log.flush_once().await;
-                    this.home().metrics.flushed(flushed, host().now_ns() - began_ns);
-                    this.advance();
-                    this.home().commit_log_upkeep();
-                    this.upkeep(&log);
-                }
-                this.flushing.set(false);
-                this.upkeep(&log);
-            }),
-        );
     }
 
     /// Work of the log that can wait: room ahead of the content, sealing, removing.

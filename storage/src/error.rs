@@ -55,12 +55,14 @@ impl Error {
     pub fn passes(&self) -> bool {
         match self {
             Self::Full | Self::Short { .. } => true,
-            Self::Io { source, .. } => {
-                lacks_room(source) || lacks_files(source) || source.kind() == io::ErrorKind::OutOfMemory
-            }
+            Self::Io { source, .. } => is_shortage(source),
             _ => false,
         }
     }
+}
+
+pub(crate) fn is_shortage(error: &io::Error) -> bool {
+    lacks_room(error) || lacks_files(error) || error.kind() == io::ErrorKind::OutOfMemory
 }
 
 /// On the device, or for whom or what limits are set to (`ulimit -f`).

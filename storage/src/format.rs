@@ -32,7 +32,7 @@ pub const CATALOGUE_MAGIC: [u8; 8] = *b"MSTRMCAT";
 pub const CATALOGUE_VERSION: u32 = 1;
 
 pub const COMMIT_LOG_MAGIC: [u8; 8] = *b"MSTRMCMT";
-pub const COMMIT_LOG_VERSION: u32 = 1;
+pub const COMMIT_LOG_VERSION: u32 = 2;
 
 /// In a partition's folder.
 pub const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";

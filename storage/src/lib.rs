@@ -16,6 +16,7 @@ pub mod error;
 mod facts;
 pub mod folder;
 pub mod format;
+pub mod group_commit;
 pub mod leader_epochs;
 pub mod log;
 pub mod producers;

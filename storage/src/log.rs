@@ -1,15 +1,16 @@
 //! One partition's log: an ordered list of segments, of which the last takes appends. Lives on one core.
 //!
-//! The life of a batch: [`Log::append`] gives it its offset and copies it into an aligned buffer, at once;
-//! [`Log::flush`] writes all that has gathered; [`Log::durable`] resolves; from then on, and not before,
-//! [`Log::read`] finds it. What is not urgent (room ahead of the content, sealing what was rolled, removing
-//! what was deleted) is [`Log::upkeep`]. Whoever calls says when each of them runs; there is no clock and no
-//! task in here.
+//! The life of a batch: [`Log::append`] gives it its offset and copies it into the tail, at once. A flush makes it
+//! durable, in the core's commit log or in its segment; [`Log::durable`] resolves; from then on [`Log::read`] finds
+//! it. It leaves the tail when it is written to its segment. What is not urgent (space ahead of the content, sealing
+//! what was rolled, removing what was deleted) is [`Log::upkeep`]. The caller says when each of them runs; there is
+//! no clock and no task in here.
 //!
 //! After a failed write or flush the log is fenced: what is durable is still read, nothing is accepted until
 //! the log is opened anew. A full disk is no failure: what had no room is taken back and may be tried again. Nor does it
 //! matter if a file beside the records cannot be written: it is made later.
 
+mod activity;
 mod ahead;
 mod append;
 mod commit;
@@ -24,10 +25,12 @@ mod open;
 mod read;
 mod refused;
 mod remove;
+mod replay;
 mod start;
 mod truncate;
 mod upkeep;
 mod waiting;
+mod write;
 
 use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::collections::VecDeque;
@@ -38,9 +41,10 @@ use std::rc::Rc;
 use protocol::ids::Uuid;
 use protocol::records::batch::NO_TIMESTAMP;
 
+use self::activity::{Activities, Activity};
 use self::ahead::Ahead;
 pub use self::append::{AppendError, Appended, Offsets, Stamp};
-pub use self::commit::{GivenUp, Why};
+use self::commit::Committer;
 pub(crate) use self::files::{read_aborted, read_indexes};
 pub use self::flush::Flushed;
 use self::late::Late;
@@ -48,11 +52,11 @@ pub use self::lookup::Timestamped;
 pub use self::read::{ReadOutcome, Slices};
 use self::refused::Refused;
 use self::remove::{Aside, Doomed, DoomedUnsynced};
+pub use self::replay::{GivenUp, Why};
 pub use self::waiting::Durable;
 use self::waiting::Waiting;
 use crate::Error;
 use crate::cache::{Shelf, TailCache};
-use crate::commit_log::{Berth, Guest};
 pub use crate::config::{Durability, LogConfig};
 use crate::copy::Lasting;
 use crate::data_dir::folder_name;
@@ -62,7 +66,7 @@ use crate::format::{SegmentFile, segment_file_name};
 use crate::leader_epochs::LeaderEpochs;
 use crate::producers::{Producer, Producers};
 use crate::recovery::Cut;
-use crate::segment::{OnDisk, Segment};
+use crate::segment::{OnDisk, Open, Segment};
 
 /// Which partition a log is of.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,8 +115,10 @@ pub struct Log {
     is_full: RefCell<Option<Rc<Cell<bool>>>>,
     state: RefCell<State>,
     waiting: Waiting,
-    /// In the core's commit log, if it has one.
-    berth: OnceCell<Box<Berth>>,
+    /// Set if the core has a commit log.
+    committer: OnceCell<Box<Committer>>,
+    /// It is in the queue of a [`GroupCommit`](crate::group_commit::GroupCommit), or being flushed by it.
+    pub(crate) is_scheduled: Cell<bool>,
     /// Up to here commit logs of earlier runs may have what the log has.
     left_offset: Cell<i64>,
 }
@@ -124,37 +130,31 @@ struct State {
     /// No segment before this one is open.
     first_open: usize,
     start_offset: i64,
+    /// When the start last moved.
+    start_moved_ms: i64,
     /// No crash takes the start below this.
     saved_start_offset: i64,
     /// Upkeep is to save the start.
     wants_start_saved: bool,
     end_offset: i64,
     durable_offset: i64,
+    /// Followers were given batches up to here.
+    replicated_offset: i64,
+    /// Where the latest write to a segment ends.
+    last_write_offset: i64,
     producers: Producers,
     epochs: LeaderEpochs,
     /// The epochs' file is behind.
     epochs_changed: bool,
-    /// What each producer was before its batches that are not yet durable, oldest first.
+    /// What each producer was before its batches that are not yet synced in their segments, oldest first.
     undo: VecDeque<Undo>,
     fence: Option<Error>,
-    /// Part of a flight that was taken back may still be on disk.
+    /// Part of a flush that was taken back may still be on disk.
     has_remains: bool,
     has_folder: bool,
-    is_flushing: bool,
-    is_in_upkeep: bool,
-    is_preparing: bool,
-    is_syncing: bool,
-    is_compacting: bool,
-    /// Compaction is about to put a segment in the place of others: none leaves the log on its own.
-    is_replacing: bool,
-    /// Names of sealed segments change: nobody opens one.
-    is_swapping: bool,
-    /// How often that began or ended.
-    swaps: u64,
-    /// Being closed or deleted: work that can wait is not begun.
-    is_ending: bool,
-    /// Being cut back: nor is it then.
-    is_truncating: bool,
+    /// See [`Log::is_stalled`].
+    is_stalled: bool,
+    activities: Activities,
     /// Segments that are no longer part of the log, oldest first.
     doomed: VecDeque<Doomed>,
     /// Those of them that a power cut could still shorten: until they are synced or gone, their names must not
@@ -247,7 +247,7 @@ impl Log {
     pub fn lasting(&self) -> Vec<Lasting> {
         let lasting = |segment: &Segment| Lasting {
             base_offset: segment.base_offset,
-            bytes: segment.durable_bytes(),
+            bytes: segment.written_bytes(),
             is_sealed: segment.open.is_none(),
         };
         self.state.borrow().segments.iter().map(lasting).collect()
@@ -255,11 +255,16 @@ impl Log {
 
     /// Another number when compaction has put segments in the place of others.
     pub(crate) fn swaps(&self) -> u64 {
-        self.state.borrow().swaps
+        self.state.borrow().activities.swaps()
     }
 
     pub fn is_compacting(&self) -> bool {
-        self.state.borrow().is_compacting
+        self.is_running(Activity::Compact)
+    }
+
+    /// Whether a [`GroupCommit`](crate::group_commit::GroupCommit) is still to flush it.
+    pub fn is_scheduled(&self) -> bool {
+        self.is_scheduled.get()
     }
 
     /// State of idempotent and transactional producers, up to the log's end. Not to be held across an await.
@@ -335,7 +340,7 @@ impl Log {
     /// Resolves when the log accepts nothing more: with the reason, or with None if it was closed or deleted.
     pub fn failed(self: &Rc<Self>) -> LocalFuture<'static, Option<Error>> {
         let (log, all) = (Rc::clone(self), self.durable(i64::MAX));
-        Box::pin(async move { all.await.err().filter(|_| !log.state.borrow().is_ending) })
+        Box::pin(async move { all.await.err().filter(|_| !log.is_running(Activity::End)) })
     }
 
     /// Resolves when everything below `next_offset` is durable, or is known never to be. If that has been
@@ -371,11 +376,13 @@ impl Log {
                 state.fence = Some(Error::Fenced(reason.to_string()));
             }
             for segment in &mut state.segments {
-                // What was not written never will be; its memory is of no use.
+                // What is not durable never will be; its memory is of no use.
                 segment.drop_pending();
             }
+            state.is_stalled = false;
             state.fence.clone()
         };
+        self.report_tail(false);
         if let Some(fence) = fence {
             self.waiting.fail(i64::MIN, true, &fence);
         }
@@ -402,6 +409,10 @@ impl State {
         Some(&mut self.segments[at])
     }
 
+    fn open_mut(&mut self, base_offset: i64) -> Option<&mut Open> {
+        self.segment_mut(base_offset)?.open.as_deref_mut()
+    }
+
     fn segment(&self, base_offset: i64) -> Option<&Segment> {
         let at = self.segments.binary_search_by_key(&base_offset, |segment| segment.base_offset).ok()?;
         Some(&self.segments[at])
@@ -417,11 +428,6 @@ impl State {
         self.first_open += open.unwrap_or(0);
     }
 
-    /// The first segment with something to write.
-    fn first_dirty(&self) -> Option<i64> {
-        self.open_segments().find(|segment| segment.is_dirty()).map(|segment| segment.base_offset)
-    }
-
     /// Whether anything is on disk, or is about to be.
     fn is_on_disk(&self) -> bool {
         let is_there = |segment: &Segment| {
@@ -434,11 +440,7 @@ impl State {
 impl Drop for Log {
     fn drop(&mut self) {
         self.cache.forget(&self.tails, &self.windows);
-        if let Some(berth) = self.berth.take()
-            && self.needs_commit_log()
-        {
-            berth.commit_log.keep_all();
-        }
+        self.leave_commit_log();
     }
 }
 

@@ -45,7 +45,7 @@ pub(crate) mod truncation;
 
 pub use self::cut::{Cut, Reason};
 pub use self::tail::{Verdict, judge};
-pub use crate::segment::writer::Place;
+pub use crate::segment::tail::Place;
 
 use std::collections::{BTreeSet, VecDeque};
 

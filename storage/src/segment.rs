@@ -6,8 +6,8 @@
 pub mod aborted_index;
 pub mod offset_index;
 pub(crate) mod reader;
+pub(crate) mod tail;
 pub mod time_index;
-pub(crate) mod writer;
 
 use std::rc::Rc;
 
@@ -15,8 +15,8 @@ use protocol::records::batch::NO_TIMESTAMP;
 
 use self::aborted_index::AbortedIndex;
 use self::offset_index::OffsetIndex;
+use self::tail::{Place, Tail};
 use self::time_index::TimeIndex;
-use self::writer::{Place, Tail};
 use crate::config::LogConfig;
 use crate::disk::{BLOCK_BYTES, File};
 use crate::facts::Facts;
@@ -56,14 +56,14 @@ impl Latest {
     }
 }
 
-/// What only a segment that still changes needs.
+/// What only a segment that still changes needs. Four points lie in it, in this order: `synced`, the end of the
+/// file's content (where the tail begins), `durable`, and the tail's end.
 pub(crate) struct Open {
     pub(crate) tail: Tail,
     pub(crate) indexes: Indexes,
     /// What readers may see, and where a failed append goes back to.
     pub(crate) durable: Mark,
-    /// What a power cut leaves in the file. Behind `durable` if appends do not wait for the device's flush, or if a commit
-    /// log has the rest too.
+    /// What a power cut leaves in the file.
     pub(crate) synced: Mark,
     /// The first batch's, for rolling by time; -1 if it has none.
     pub(crate) first_timestamp: i64,
@@ -82,6 +82,22 @@ pub(crate) struct Open {
     pub(crate) gap: Option<Place>,
 }
 
+impl Open {
+    /// An empty tail behind content that is on stable storage.
+    pub(crate) fn continue_at(&mut self, base_offset: i64, mark: Mark) {
+        (self.tail, self.durable, self.synced) = (Tail::new(base_offset, mark), mark, mark);
+    }
+
+    /// Durable in a commit log, and not in the file.
+    pub(crate) fn unwritten_bytes(&self) -> usize {
+        self.durable.end.position.saturating_sub(self.tail.written().end.position) as usize
+    }
+
+    pub(crate) fn unsynced_bytes(&self) -> usize {
+        (self.tail.written().end.position - self.synced.end.position) as usize
+    }
+}
+
 /// How much of what the disk holds is in use.
 pub(crate) enum OnDisk {
     /// No file yet.
@@ -93,6 +109,10 @@ pub(crate) enum OnDisk {
 }
 
 impl OnDisk {
+    pub(crate) fn is_ready(&self) -> bool {
+        matches!(self, Self::Ready(_))
+    }
+
     pub(crate) fn file(&self) -> Option<Rc<dyn File>> {
         match self {
             Self::Ready(file) => Some(Rc::clone(file)),
@@ -101,7 +121,14 @@ impl OnDisk {
     }
 }
 
-/// A point in the segment up to which everything is durable.
+/// A file that may be longer than its content.
+#[derive(Clone)]
+pub(crate) struct Padded {
+    pub(crate) file: Rc<dyn File>,
+    pub(crate) bytes: u32,
+}
+
+/// The end of a batch, and the segment up to there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub(crate) end: Place,
@@ -118,7 +145,7 @@ pub(crate) struct Room {
     pub(crate) step: u64,
     /// The filesystem refused; not asked again before something was written.
     pub(crate) is_refused: bool,
-    pub(crate) flights: u32,
+    pub(crate) flushes: u32,
 }
 
 #[derive(Clone)]
@@ -202,12 +229,12 @@ impl Indexes {
 impl Segment {
     /// A segment without a batch or a file.
     pub(crate) fn fresh(base_offset: i64, config: &LogConfig, now_ms: i64) -> Self {
-        let begin = Place { position: 0, offset: base_offset };
+        let begin = Mark { end: Place { position: 0, offset: base_offset }, latest: Latest::NONE };
         let open = Open {
             tail: Tail::new(base_offset, begin),
             indexes: Indexes::new(base_offset, config),
-            durable: Mark { end: begin, latest: Latest::NONE },
-            synced: Mark { end: begin, latest: Latest::NONE },
+            durable: begin,
+            synced: begin,
             first_timestamp: NO_TIMESTAMP,
             created_ms: now_ms,
             on_disk: OnDisk::Nothing,
@@ -221,9 +248,20 @@ impl Segment {
         Self { open: Some(Box::new(open)), ..Self::sealed(base_offset, 0, Latest::NONE) }
     }
 
-    /// Content that readers may see.
-    pub(crate) fn durable_bytes(&self) -> u32 {
-        self.open.as_ref().map_or(self.bytes, |open| open.durable.end.position)
+    /// Content of the file.
+    pub(crate) fn written_bytes(&self) -> u32 {
+        self.open.as_ref().map_or(self.bytes, |open| open.tail.written().end.position)
+    }
+
+    pub(crate) fn padded(&self) -> Option<Padded> {
+        Some(Padded { file: self.open.as_ref()?.on_disk.file()?, bytes: self.bytes })
+    }
+
+    /// Content that is not durable.
+    pub(crate) fn pending_bytes(&self) -> usize {
+        self.open
+            .as_ref()
+            .map_or(0, |open| (open.tail.end().end.position - open.durable.end.position) as usize)
     }
 
     /// Takes in a batch that was just put at `position`.
@@ -235,30 +273,21 @@ impl Segment {
                 open.first_timestamp = batch.max_timestamp;
             }
             open.indexes.see(batch, position, self.latest);
-            open.tail.set_latest(self.latest);
         }
     }
 
-    /// Everything up to `end` was written, and if `is_synced` it is on stable storage.
-    pub(crate) fn landed(&mut self, end: Place, latest: Latest, is_synced: bool) {
+    pub(crate) fn set_durable(&mut self, mark: Mark) {
         if let Some(open) = &mut self.open {
-            open.durable = Mark { end, latest };
-            if is_synced {
-                open.synced = open.durable;
-            }
-            open.room.flights = open.room.flights.saturating_add(1);
+            open.durable = mark;
+            open.room.flushes = open.room.flushes.saturating_add(1);
             open.room.is_refused = false;
         }
-    }
-
-    pub(crate) fn is_dirty(&self) -> bool {
-        self.open.as_ref().is_some_and(|open| open.tail.is_dirty())
     }
 
     /// Gives back the memory of what will never be written.
     pub(crate) fn drop_pending(&mut self) {
         if let Some(open) = &mut self.open {
-            open.tail.roll_back(open.durable.end);
+            open.tail.truncate(open.durable.end.position);
         }
     }
 
@@ -266,13 +295,11 @@ impl Segment {
     pub(crate) fn roll_back(&mut self) {
         let Some(open) = &mut self.open else { return };
         let mark = open.durable;
-        open.tail.roll_back(mark.end);
+        open.tail.truncate(mark.end.position);
         open.indexes.truncate(mark.end.offset);
         if mark.end.position == 0 {
             open.first_timestamp = NO_TIMESTAMP;
         }
-        // The file is cut there, and its room is gone too.
-        open.room.reserved = 0;
         self.bytes = mark.end.position;
         self.latest = mark.latest;
     }
@@ -281,7 +308,7 @@ impl Segment {
     pub(crate) fn wants_room(&self, config: &LogConfig) -> bool {
         let Some(open) = &self.open else { return false };
         let room = &open.room;
-        let is_used = room.flights >= FLIGHTS_BEFORE_ROOM && matches!(open.on_disk, OnDisk::Ready(_));
+        let is_used = room.flushes >= FLUSHES_BEFORE_ROOM && matches!(open.on_disk, OnDisk::Ready(_));
         let step = room.step.max(ROOM_BYTES_MIN);
         is_used
             && !room.is_refused
@@ -302,4 +329,4 @@ pub(crate) fn room_max(config: &LogConfig) -> u64 {
 pub(crate) const ROOM_BYTES_MIN: u64 = 64 << 10;
 pub(crate) const ROOM_BYTES_MAX: u64 = 8 << 20;
 /// A log that was written to once or twice may never be again.
-const FLIGHTS_BEFORE_ROOM: u32 = 2;
+const FLUSHES_BEFORE_ROOM: u32 = 2;

@@ -1,6 +1,8 @@
 //! Several logs with one commit log: what it takes for them together is as safe as what each writes for itself.
 #![allow(clippy::unwrap_used, reason = "part of tests")]
 
+#[path = "commit_log/costs.rs"]
+mod costs;
 #[path = "logs/world.rs"]
 mod world;
 
@@ -12,9 +14,10 @@ use std::task::{Context, Waker};
 use protocol::ids::Uuid;
 use storage::Error;
 use storage::cache::TailCache;
-use storage::commit_log::{CommitLog, Left, parse_file_name};
+use storage::commit_log::{CommitLog, Left, Limits, MARKER, parse_file_name, remove_marker};
 use storage::disk::Disk;
 use storage::disk::memory::{ENOSPC, Executor, Fault, MemoryDisk, Operation, Random};
+use storage::group_commit::GroupCommit;
 use storage::log::{GivenUp, Log, LogConfig, LogDir, ReadOutcome, Stamp, Why};
 
 use world::{NOW_MS, batch, split, split_bytes, stamp, stamped};
@@ -27,8 +30,10 @@ struct Core {
     disk: MemoryDisk,
     executor: Executor,
     config: LogConfig,
-    commit_log_bytes: u64,
+    limits: Limits,
     commit_log: Rc<CommitLog>,
+    /// Without one, each log has a task of its own.
+    group_commit: Option<Rc<GroupCommit>>,
     logs: Vec<Rc<Log>>,
     appended: Vec<Vec<Vec<u8>>>,
     /// By offset, all batches that ever had it: what was taken back may be there again after a crash, if nothing followed.
@@ -41,9 +46,24 @@ struct Core {
 }
 
 impl Core {
-    fn new(seed: u64, commit_log_bytes: u64) -> Self {
+    fn new(seed: u64, file_bytes: u64) -> Self {
+        Self::with(seed, Limits { file_bytes, ..Limits::default() }, false)
+    }
+
+    fn any(seed: u64) -> Self {
+        let mut random = Random::new(!seed);
+        let mut pick = |choices: &[usize]| choices[random.below(choices.len() as u64) as usize];
+        let limits = Limits {
+            file_bytes: pick(&[40 << 10, 80 << 10, 1 << 20]) as u64,
+            unwritten_bytes: pick(&[4000, 30_000, 1 << 20]),
+            segment_write_bytes: pick(&[0, 1000, 8000, 8000, 1 << 20, 1 << 20]),
+        };
+        Self::with(seed, limits, pick(&[0, 1, 1]) == 1)
+    }
+
+    fn with(seed: u64, limits: Limits, has_scheduler: bool) -> Self {
         let (disk, executor) = (MemoryDisk::new(seed), Executor::new(seed));
-        let commit_log = CommitLog::new(Rc::new(disk.clone()), 0, 1, 99, commit_log_bytes);
+        let commit_log = CommitLog::new(Rc::new(disk.clone()), 0, 1, 99, limits.file_bytes);
         let mut random = Random::new(seed);
         // Some roll often, so that what is not flushed lies in two segments.
         let segment_bytes = if random.one_in(2) { 6000 } else { 1 << 20 };
@@ -52,7 +72,8 @@ impl Core {
             disk,
             executor,
             config: LogConfig { segment_bytes, ..LogConfig::default() },
-            commit_log_bytes,
+            limits,
+            group_commit: has_scheduler.then(Rc::default),
             commit_log,
             logs: Vec::new(),
             appended: vec![Vec::new(); LOGS],
@@ -89,7 +110,11 @@ impl Core {
         for name in self.names() {
             self.executor.block_on(self.disk.remove(&name)).unwrap();
         }
-        self.commit_log = CommitLog::new(disk, 0, self.runs + 1, 99, self.commit_log_bytes);
+        self.commit_log = CommitLog::with_limits(disk, 0, self.runs + 1, 99, self.limits);
+        if let Some(group_commit) = &mut self.group_commit {
+            *group_commit = Rc::default();
+            self.executor.spawn(group_commit.run());
+        }
         self.executor.block_on(self.commit_log.prepare()).unwrap();
         for log in &self.logs {
             log.commit_with(Rc::clone(&self.commit_log));
@@ -134,8 +159,10 @@ impl Core {
 
     fn work(&mut self, at: usize) {
         let log = &self.logs[at];
-        if log.needs_flush() {
-            self.executor.spawn(log.flush());
+        match &self.group_commit {
+            _ if !log.needs_flush() => {}
+            Some(group_commit) => group_commit.schedule(log, Rc::<costs::Observer>::default()),
+            None => self.executor.spawn(log.flush()),
         }
         if log.wants_upkeep() {
             self.executor.spawn(log.upkeep());
@@ -178,7 +205,8 @@ impl Core {
                 0 => self.append(at, 20_000),
                 1 => self.run_all(),
                 2 => self.read(at),
-                3..8 => {
+                3 => self.commit_log.tick(),
+                4..9 => {
                     let steps = self.random.below(30);
                     self.executor.run_for(steps);
                     self.work(at);
@@ -239,7 +267,7 @@ impl Core {
         self.executor.kill();
         self.disk = if loses_power { self.disk.crash(seed) } else { self.disk.kill(seed) };
         self.has_fault = false;
-        if !loses_power && self.random.one_in(2) {
+        if self.limits.segment_write_bytes == 0 {
             // As somebody else would who starts on the logs' own files.
             for name in self.names() {
                 self.executor.block_on(self.disk.remove(&name)).unwrap();
@@ -315,8 +343,7 @@ fn path(at: usize) -> String {
 #[test]
 fn nothing_acknowledged_is_lost_whenever_the_power_goes() {
     for seed in 0..1500 {
-        let bytes = [40 << 10, 80 << 10, 1 << 20][seed as usize % 3];
-        let mut core = Core::new(seed, bytes);
+        let mut core = Core::any(seed);
         core.warm_up();
         for _ in 0..4 {
             let steps = 10 + core.random.below(150);
@@ -330,8 +357,7 @@ fn nothing_acknowledged_is_lost_whenever_the_power_goes() {
 #[test]
 fn what_finds_no_room_is_taken_back_and_does_not_come_back_behind_others() {
     for seed in 0..600 {
-        let bytes = [40 << 10, 80 << 10, 1 << 20][seed as usize % 3];
-        let mut core = Core::new(seed, bytes);
+        let mut core = Core::any(seed);
         core.warm_up();
         for _ in 0..4 {
             core.may_run_full = true;
@@ -340,6 +366,7 @@ fn what_finds_no_room_is_taken_back_and_does_not_come_back_behind_others() {
             if core.random.one_in(2) {
                 core.disk.heal();
                 core.may_run_full = false;
+                core.commit_log.tick();
                 core.run_all();
                 (0..LOGS).for_each(|at| core.append(at, 50));
                 core.run_all();
@@ -364,6 +391,7 @@ fn core_with_ten(seed: u64) -> Core {
         core.run_all();
     }
     assert!(core.left().unwrap().frames.len() >= 5);
+    core.executor.block_on(core.logs[0].sync()).unwrap();
     core
 }
 
@@ -426,10 +454,10 @@ fn file_that_cannot_be_made_is_tried_again_and_leaves_nothing() {
         disk.fail(Fault::on(operation).errno(ENOSPC));
         let error = executor.block_on(commit_log.prepare()).unwrap_err();
         assert!(error.passes());
-        assert_eq!(disk.paths(), [] as [&str; 0], "{operation:?}");
+        assert!(disk.paths().iter().all(|path| path == MARKER), "{operation:?}");
     }
     executor.block_on(commit_log.prepare()).unwrap();
-    assert_eq!(disk.paths().len(), 1);
+    assert_eq!(disk.paths(), ["millstream-commit-0-1", MARKER]);
 }
 
 #[test]
@@ -497,7 +525,7 @@ fn closing_leaves_everything_in_the_logs_own_files() {
 }
 
 #[test]
-fn full_half_is_used_again_and_its_logs_have_it_all() {
+fn full_region_is_used_again_and_its_logs_have_it_all() {
     let mut core = Core::new(3, 64 << 10);
     core.warm_up();
     for _ in 0..400 {
@@ -510,7 +538,7 @@ fn full_half_is_used_again_and_its_logs_have_it_all() {
 }
 
 #[test]
-fn round_that_fails_fences_those_on_board_and_nobody_else() {
+fn group_that_fails_fences_its_logs_and_nobody_else() {
     let mut core = Core::new(4, 1 << 20);
     core.warm_up();
     core.warm_up();
@@ -605,6 +633,82 @@ fn damage_in_the_middle_is_told_and_a_torn_end_is_not_damage() {
         Err(Error::Corrupt { path, position, .. }) => assert_eq!((path, position), (name, middle as u64)),
         other => panic!("{other:?}"),
     }
+}
+
+#[test]
+fn corruption_of_the_last_group_of_an_earlier_region_is_reported() {
+    let mut core = Core::new(6, 64 << 10);
+    core.warm_up();
+    core.warm_up();
+    let name = core.names().remove(0);
+    let starts = |core: &Core| -> Vec<u64> {
+        let file = core.disk.contents(&name).unwrap();
+        let is_start = |at: &usize| file[*at..].starts_with(b"MSTRMCMT");
+        (4096..file.len()).step_by(4096).filter(is_start).map(|at| at as u64).collect()
+    };
+    // Without upkeep nothing is reclaimed: both regions are live in the end.
+    for _ in 0..8 {
+        core.logs[0].append(&batch(1, 10, NOW_MS), stamp(), NOW_MS).unwrap();
+        core.executor.block_on(core.logs[0].flush());
+    }
+    let (frames, mut unnoticed) = (core.left().unwrap().frames.len(), Vec::new());
+    for start in starts(&core) {
+        core.disk.flip_bit(&name, start + 50, 1);
+        unnoticed.extend(core.left().ok().map(|left| frames - left.frames.len()).filter(|lost| *lost > 0));
+        core.disk.flip_bit(&name, start + 50, 1);
+    }
+    assert!(frames > 4, "more than one region holds");
+    assert_eq!(unnoticed, [1], "only the very last group counts as torn");
+}
+
+#[test]
+fn marker_is_there_for_as_long_as_a_commit_log_is() {
+    let mut core = core_with_ten(1);
+    let has_marker = |core: &Core, disk: &MemoryDisk| {
+        core.executor.block_on(disk.list("")).unwrap().iter().any(|it| it.is_dir && it.name == MARKER)
+    };
+    assert!(!core.executor.block_on(remove_marker(&core.disk)).unwrap());
+    core.executor.kill();
+    core.disk = core.disk.crash(1);
+    assert!(has_marker(&core, &core.disk));
+    core.open().unwrap();
+    assert!(core.executor.block_on(core.commit_log.remove()).unwrap());
+    assert!(core.executor.block_on(remove_marker(&core.disk)).unwrap());
+    assert!(!has_marker(&core, &core.disk.crash(2)));
+}
+
+#[test]
+fn what_a_follower_has_fetched_outlasts_a_full_disk() {
+    let mut core = Core::with(1, Limits { file_bytes: 1 << 20, ..Limits::default() }, true);
+    core.warm_up();
+    let (log, end) = (Rc::clone(&core.logs[0]), core.logs[0].end_offset());
+    core.disk.fail(Fault::on(Operation::Write).errno(ENOSPC).sticky());
+    core.append(0, 100);
+    let ReadOutcome::Now(Ok(fetched)) = log.read_for_follower(end, 1 << 20, true) else {
+        panic!("in memory")
+    };
+    assert_eq!(fetched.parts.concat(), core.appended[0][end as usize]);
+    core.executor.run();
+    assert_eq!((log.is_stalled(), log.durable_offset(), log.end_offset()), (true, end, end + 1));
+    assert!(log.append(&batch(1, 1, NOW_MS), stamp(), NOW_MS).is_err());
+    core.disk.heal();
+    core.group_commit.as_ref().unwrap().tick();
+    core.executor.run();
+    assert_eq!((log.is_stalled(), core.acked.borrow()[0]), (false, end + 1));
+    core.crash(true);
+}
+
+#[test]
+fn a_segment_is_cut_to_its_content_before_the_next_one_exists() {
+    let mut core = Core::new(1, 1 << 20);
+    core.config.segment_bytes = 6000;
+    core.crash(false);
+    core.warm_up();
+    let content = core.appended[0].concat();
+    core.logs[0].append(&batch(1, 5800, NOW_MS), stamp(), NOW_MS).unwrap();
+    core.executor.block_on(core.logs[0].flush());
+    assert_eq!(core.logs[0].segments().len(), 2);
+    assert_eq!(core.disk.crash(1).contents(&path(0)).unwrap(), content);
 }
 
 #[test]

@@ -14,10 +14,11 @@ use protocol::messages::delete_records_request::DeleteRecordsPartition;
 use protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use reactor::host;
-use storage::disk::LocalFuture;
+use storage::disk::{Class, LocalFuture};
 
 use super::{Caller, Reply, Request};
 use crate::partition::{Partition, error_code};
+use crate::promise::promise;
 use crate::shard::{PartitionId, Shard};
 
 /// Stands for the high watermark.
@@ -133,7 +134,16 @@ async fn delete_before(partition: &Rc<Partition>, offset: i64) -> Result<i64, Er
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
     }
     log.delete_before(offset, host().wall_ms()).map_err(|error| error_code(&error))?;
-    log.save_start().await;
+    // In a task of its own: it may write a segment, which must not be cancelled when the client disconnects.
+    let ((promise, saved), saving) = (promise(), log.clone());
+    host().spawn(
+        Class::Append,
+        Box::pin(async move {
+            saving.save_start().await;
+            promise.fulfil(());
+        }),
+    );
+    saved.await;
     partition.upkeep(&log);
     Ok(offset)
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use reactor::{CorePlan, Shares};
+use storage::commit_log::Limits;
 
 use super::values::{Problem, Values};
 use super::{Core, IDS_PER_BROKER, Listener, or_told};
@@ -79,8 +80,12 @@ fn plan_cores(values: &Values, cores: &[Values], count: usize) -> Vec<Core> {
                 spin: Duration::from_micros(size("spin_us") as u64),
                 shares,
             };
-            let commit_log_bytes = size("commit_log_bytes") as u64;
-            Core { plan, tail_cache_bytes: size("tail_cache_bytes"), commit_log_bytes }
+            let commit_log = Limits {
+                file_bytes: size("commit_log_bytes") as u64,
+                unwritten_bytes: size("unwritten_bytes"),
+                segment_write_bytes: size("segment_write_bytes"),
+            };
+            Core { plan, tail_cache_bytes: size("tail_cache_bytes"), commit_log }
         })
         .collect()
 }

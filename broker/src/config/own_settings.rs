@@ -4,7 +4,7 @@ use cluster::setting::Default::{Null, Text};
 use cluster::setting::Importance::{High, Low, Medium};
 use cluster::setting::Kind::{Boolean, Int, Long, String};
 use cluster::setting::Standing::Honoured;
-use cluster::setting::Valid::{Any, AtLeast, OneOf};
+use cluster::setting::Valid::{Any, AtLeast, Between, OneOf};
 use cluster::setting::{Default, Importance, Kind, Setting, Standing, Valid};
 
 /// A row of the table.
@@ -49,8 +49,12 @@ pub(crate) const OWN_SETTINGS: &[OwnSetting] = &[
         "Whether only users with a password, who may describe the cluster, get the metrics; health is for everybody."),
     core("tail_cache_bytes", Long, Text("33554432"), AtLeast(1 << 20), High, Honoured,
         "Memory of a core for the newest records of its logs, from which readers at the end are served."),
-    core("commit_log_bytes", Long, Text("33554432"), AtLeast(0), High, Honoured,
-        "Room of a core's commit log in each data directory, which takes the small appends of all its logs together; 0 for none."),
+    core("commit_log_bytes", Long, Text("134217728"), AtLeast(0), High, Honoured,
+        "Size to which a core's commit log may grow in each data directory; 0 for none. A larger one fsyncs segments less often, and takes longer to read after a crash."),
+    core("unwritten_bytes", Long, Text("33554432"), AtLeast(0), Medium, Honoured,
+        "Memory of a core for acknowledged records that are in its commit log and not yet in their segments. With many partitions, more of it makes segment writes fewer and larger."),
+    core("segment_write_bytes", Long, Text("1048576"), Between(0, 2 << 20), Medium, Honoured,
+        "How much a partition gathers before it is written to its segment. With 0, records are in their segment and fsynced before they are acknowledged, so Apache Kafka can start after a crash without `millstream recover`; with many partitions that is much slower."),
     core("registered_buffer_bytes", Long, Text("67108864"), AtLeast(1 << 20), Medium, Honoured,
         "Most memory of a core that is registered with the kernel for direct reads and writes."),
     core("append_shares", Int, Text("1000"), AtLeast(1), Low, Honoured,

@@ -1,6 +1,6 @@
 //! What the partitions of one core and data directory share.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -17,6 +17,7 @@ use storage::checkpoint::write_atomically;
 use storage::commit_log::{CommitLog, Frame};
 use storage::data_dir::folder_name;
 use storage::disk::{Disk, LocalFuture};
+use storage::group_commit::GroupCommit;
 use storage::log::{Durability, LogDir};
 
 use crate::config::{self, Config};
@@ -103,6 +104,8 @@ pub(crate) struct Home {
     pub(crate) is_offline: Cell<bool>,
     /// None before the catalogues are read, and if none is wanted.
     pub(crate) commit_log: RefCell<Option<Rc<CommitLog>>>,
+    pub(super) commit_log_lines: LogLimit,
+    pub(super) group_commit: OnceCell<Rc<GroupCommit>>,
     /// What commit logs of earlier runs hold of this core's logs, until these have taken it.
     pub(crate) left: RefCell<BTreeMap<(Uuid, i32), Vec<Frame>>>,
     /// When it was last said that records are refused for want of something.
@@ -150,6 +153,8 @@ impl Home {
             has_failed: Cell::new(false),
             is_offline: Cell::new(false),
             commit_log: RefCell::default(),
+            commit_log_lines: LogLimit::default(),
+            group_commit: OnceCell::new(),
             left: RefCell::default(),
             told_of_shortage_ns: Cell::new(None),
             producer_expiry_ms: Cell::new(config.live.producer_id_expiration_ms),

@@ -202,8 +202,14 @@ impl Partition {
         *self.state.borrow_mut() = State::Opening(Vec::new());
         self.moving.rests.set(true);
         // Order: what was appended is flushed by who is at it.
-        while self.flushing.get() {
+        while log.is_scheduled() {
             host().sleep(FLUSH_STEP).await;
+        }
+        // Order: a log that fails to close is opened again from its files, which must not lack anything.
+        let synced = if log.is_stalled() { Err(Error::Full) } else { log.sync().await };
+        if let Err(error) = synced {
+            self.serve(State::Open(log.clone()), &Ok(log));
+            return Err(error);
         }
         let known = log.checkpoint();
         match log.close().await {

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use reactor::host;
+use storage::commit_log::CommitLog;
 use storage::disk::Class;
 
 use super::Shard;
@@ -39,6 +40,7 @@ pub(crate) async fn start(shard: &Rc<Shard>) {
     watch_space(shard).await;
     every(shard, SPACE_EVERY, |shard| Box::pin(async move { watch_space(&shard).await }));
     every(shard, SPACE_EVERY, |shard| Box::pin(async move { shard.tell_of_failures().await }));
+    every(shard, SPACE_EVERY, |shard| Box::pin(async move { tick_writes(&shard) }));
     every(shard, EXPIRE_EVERY, |shard| Box::pin(async move { expire_producers(&shard) }));
     every(shard, RETRY_EVERY, |shard| Box::pin(async move { retry_upkeep(&shard) }));
     every(shard, IDLE_EVERY, |shard| Box::pin(async move { close_idle(&shard) }));
@@ -129,6 +131,10 @@ async fn watch_space(shard: &Shard) {
             Err(error) => tracing::warn!(%error, "free space cannot be asked for"),
         }
     }
+}
+
+fn tick_writes(shard: &Shard) {
+    shard.homes.iter().filter(|home| !home.is_offline.get()).for_each(|home| home.tick_writes());
 }
 
 /// Forgets idempotent producers that were silent for producer.id.expiration.ms.
@@ -222,33 +228,41 @@ fn replica_values(shard: &Shard) -> [Value; 4] {
     ]
 }
 
+fn commit_log_values(shard: &Shard) -> [Value; 4] {
+    let sum = |value: fn(&CommitLog) -> u64| {
+        shard.homes.iter().filter_map(|home| home.commit_log.borrow().as_deref().map(value)).sum()
+    };
+    [
+        Value::count("commit_log_writes", "Durable writes to commit logs", sum(|it| it.written().rounds)),
+        Value::count(
+            "commit_log_flushes",
+            "Flushes of logs that went with those writes",
+            sum(|it| it.written().frames),
+        ),
+        Value::count(
+            "commit_log_written_bytes",
+            "Bytes written to commit logs, in whole blocks",
+            sum(|it| it.written().bytes),
+        ),
+        Value::gauge(
+            "unwritten_bytes",
+            "Memory for records that are in a commit log and not yet in their segments",
+            sum(|it| it.unwritten_bytes() as u64),
+        ),
+    ]
+}
+
 /// A core's metrics, with what is counted at the moment of asking.
 pub(crate) fn measure(shard: &Shard) -> Snapshot {
     let mut snapshot = shard.metrics.snapshot();
     let open = shard.partitions.borrow().values().filter_map(|partition| partition.log()).collect::<Vec<_>>();
     let load = host().load();
     let groups = shard.measure_groups();
-    let committed: Vec<_> =
-        shard.homes.iter().filter_map(|home| Some(home.commit_log.borrow().as_ref()?.written())).collect();
     snapshot.values.extend(group_values(&groups));
     snapshot.values.extend(shard.measure_transactions());
     snapshot.values.extend(replica_values(shard));
+    snapshot.values.extend(commit_log_values(shard));
     snapshot.values.extend([
-        Value::count(
-            "commit_log_writes",
-            "Durable writes to commit logs",
-            committed.iter().map(|written| written.rounds).sum(),
-        ),
-        Value::count(
-            "commit_log_flushes",
-            "Flushes of logs that went with those writes",
-            committed.iter().map(|written| written.frames).sum(),
-        ),
-        Value::count(
-            "commit_log_written_bytes",
-            "Bytes written to commit logs, in whole blocks",
-            committed.iter().map(|written| written.bytes).sum(),
-        ),
         Value::gauge("mailbox_jobs", "Jobs sent to this core that have not run", load.mailbox as u64),
         Value::gauge("disk_transfers", "File reads and writes under way", load.transfers as u64),
         Value::gauge(

@@ -112,13 +112,12 @@ impl Shard {
     }
 
     fn begin_commit_logs(&self, all: &[Files]) {
-        let bytes = self.config.commit_log_bytes(self.core);
+        let Some(mut limits) = self.config.commit_log_limits(self.core) else { return };
+        limits.unwritten_bytes /= self.homes.iter().filter(|home| home.place.is_log_dir).count().max(1);
         for (home, files) in self.homes.iter().zip(all) {
-            if bytes > 0 {
-                let (disk, core, salt) = (home.disk.clone(), self.core as u32, host().random());
-                *home.commit_log.borrow_mut() =
-                    Some(CommitLog::new(disk, core, files.next_number, salt, bytes));
-            }
+            let (disk, core, salt) = (home.disk.clone(), self.core as u32, host().random());
+            *home.commit_log.borrow_mut() =
+                Some(CommitLog::with_limits(disk, core, files.next_number, salt, limits));
         }
     }
 
@@ -187,21 +186,5 @@ impl Shard {
                 Err(error) => tracing::warn!(%error, "commit log cannot be removed"),
             }
         }
-    }
-}
-
-impl Home {
-    /// Has the commit log do what it has to, if it has to.
-    pub(crate) fn commit_log_upkeep(&self) {
-        let commit_log = self.commit_log.borrow();
-        let Some(commit_log) = commit_log.as_ref().filter(|it| it.wants_upkeep()).cloned() else { return };
-        host().spawn(
-            Class::Background,
-            Box::pin(async move {
-                if let Err(error) = commit_log.upkeep().await {
-                    tracing::warn!(%error, "no commit log for now: every log flushes for itself");
-                }
-            }),
-        );
     }
 }

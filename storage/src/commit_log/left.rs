@@ -1,12 +1,17 @@
 //! What commit logs of earlier runs hold.
 
 use bytes::{Bytes, BytesMut};
+use futures_util::stream::{self, StreamExt, TryStreamExt};
 
-use super::round::{Frame, Round, parse_file_head};
-use super::{ROUND_BYTES_MAX, half_at};
+use super::group::{FileHead, Frame, GROUP_BYTES_MAX, Group};
+use super::regions::region_position;
 use crate::Error;
 use crate::disk::{BLOCK_BYTES, Class, Disk, File, Mode};
 use crate::format::Damage;
+
+const NAME: &str = "millstream-commit-";
+const READ_BYTES_MAX: u64 = 8 << 20;
+const REGIONS_AT_ONCE: usize = 4;
 
 /// The frames of one file, in the order in which they were written.
 #[derive(Debug, Default)]
@@ -26,111 +31,164 @@ pub fn parse_file_name(name: &str) -> Option<(u32, u64)> {
     (file_name(core, number) == name).then_some((core, number))
 }
 
-/// One half, as far as it goes.
-struct Half {
-    /// Of its first round; None if it has none.
-    generation: Option<u64>,
-    frames: Vec<Frame>,
-    /// Up to where its rounds are whole.
-    whole_bytes: usize,
-    /// A round behind the first one that is not whole: written after it, if it is of this half's generation.
-    stray: Option<Stray>,
-}
-
-#[derive(Clone, Copy)]
-struct Stray {
-    generation: u64,
-    position: u64,
-}
-
 impl Left {
     /// Reads a file. Fails if the medium does, or if something in the middle of it is not what was written.
     pub async fn read(disk: &dyn Disk, name: &str) -> Result<Self, Error> {
-        let failed = |error| Error::io(name, error);
         let file = disk.open(name, Mode::Direct).await.map_err(|error| Error::opening(name, error))?;
-        let len = file.len().await.map_err(failed)?;
-        let head = read(&*file, 0, len.min(BLOCK_BYTES as u64)).await.map_err(failed)?;
-        let Some(salt) = parse_file_head(&head) else {
-            // Its making was cut short: nothing was ever acknowledged by it.
-            let is_blank = head.iter().all(|byte| *byte == 0);
-            return if is_blank { Ok(Self::default()) } else { Err(damaged(name, 0, "no commit log")) };
+        let len = file.len().await.map_err(|error| Error::io(name, error))?;
+        let reader = Reader { file: &*file, name, len };
+        let head = reader.read(0, BLOCK_BYTES as u64).await?;
+        let regions = if let Some(head) = FileHead::parse(&head) {
+            reader.live_regions(head).await?
+        } else if let Some(salt) = FileHead::parse_v1(&head) {
+            reader.halves(salt).await?
+        } else if head.iter().all(|byte| *byte == 0) {
+            // Its creation was interrupted: nothing was ever acknowledged by it.
+            Vec::new()
+        } else {
+            return Err(reader.corrupt(0, "no commit log"));
         };
-        let half_bytes = (len - BLOCK_BYTES as u64) / 2;
-        let mut halves = Vec::new();
-        for at in [0, 1] {
-            let bytes = read(&*file, half_at(at, half_bytes), half_bytes).await.map_err(failed)?;
-            halves.push(Half::read(salt, &bytes));
-        }
-        for (at, half) in halves.iter().enumerate() {
-            // Of a half that was begun anew when the crash came, the first round may be torn, so that it has spoiled some of
-            // those that were there before. What lies behind it is of the time before the other half was used.
-            let other = halves[1 - at].generation;
-            let is_begun_anew = |stray: &Stray| {
-                half.whole_bytes < ROUND_BYTES_MAX && other.is_some_and(|other| other > stray.generation)
-            };
-            if let Some(stray) = half.stray.filter(|stray| !is_begun_anew(stray)) {
-                let position = half_at(at, half_bytes) + stray.position;
-                return Err(damaged(
-                    name,
-                    position,
-                    "an acknowledged write lies behind one that is not whole",
-                ));
-            }
-        }
-        halves.sort_by_key(|half| half.generation);
-        Ok(Self { frames: halves.into_iter().flat_map(|half| half.frames).collect() })
-    }
-}
-
-async fn read(file: &dyn File, from: u64, bytes: u64) -> std::io::Result<Bytes> {
-    let mut all = BytesMut::new();
-    while (all.len() as u64) < bytes {
-        let wanted = (bytes - all.len() as u64).min(READ_BYTES) as usize;
-        let read = file.read_at(from + all.len() as u64, wanted, Class::Background).await?;
-        if read.is_empty() {
-            break;
-        }
-        all.extend_from_slice(&read);
-    }
-    Ok(all.freeze())
-}
-
-fn damaged(name: &str, position: u64, found: &str) -> Error {
-    Damage::new(usize::try_from(position).unwrap_or(usize::MAX), found.to_owned()).at(name)
-}
-
-impl Half {
-    fn read(salt: u64, bytes: &Bytes) -> Self {
-        let mut half = Self { generation: None, frames: Vec::new(), whole_bytes: 0, stray: None };
-        let (mut position, mut sequence) = (0, 0);
-        while let Some(round) = round_at(salt, bytes, position) {
-            if round.sequence != sequence || half.generation.is_some_and(|first| first != round.generation) {
-                break;
-            }
-            half.generation = Some(round.generation);
-            half.frames.extend(round.frames());
-            position += round.bytes;
-            sequence += 1;
-        }
-        half.whole_bytes = position;
-        half.stray = half.stray_after(salt, bytes, position, sequence);
-        half
-    }
-
-    /// The first round behind `position` that was written after the one that should be there.
-    fn stray_after(&self, salt: u64, bytes: &Bytes, position: usize, sequence: u32) -> Option<Stray> {
-        (position..bytes.len()).step_by(BLOCK_BYTES).skip(1).find_map(|at| {
-            let round = round_at(salt, bytes, at)?;
-            let is_later = round.sequence > sequence;
-            let is_ours = self.generation.is_none_or(|generation| generation == round.generation);
-            (is_later && is_ours).then_some(Stray { generation: round.generation, position: position as u64 })
+        Ok(Self {
+            frames: regions.iter().flat_map(|region| &region.groups).flat_map(Group::frames).collect(),
         })
     }
 }
 
-fn round_at(salt: u64, bytes: &Bytes, position: usize) -> Option<Round> {
-    (position < bytes.len()).then(|| Round::parse(salt, &bytes.slice(position..))).flatten()
+struct Reader<'a> {
+    file: &'a dyn File,
+    name: &'a str,
+    len: u64,
 }
 
-const NAME: &str = "millstream-commit-";
-const READ_BYTES: u64 = 1 << 20;
+/// One region, as far as its groups are whole.
+struct Region {
+    position: u64,
+    /// Of one generation, with consecutive sequences.
+    groups: Vec<Group>,
+    /// The generation of a group further behind, which was written after one that is not whole.
+    stray: Option<u64>,
+}
+
+impl Reader<'_> {
+    async fn read(&self, position: u64, bytes: u64) -> Result<Bytes, Error> {
+        let end = self.len.min(position + bytes);
+        let mut all = BytesMut::new();
+        for from in (position..end).step_by(READ_BYTES_MAX as usize) {
+            let read = self.file.read_at(from, (end - from).min(READ_BYTES_MAX) as usize, Class::Read).await;
+            let read = read.map_err(|error| Error::io(self.name, error))?;
+            if bytes <= READ_BYTES_MAX {
+                return Ok(read);
+            }
+            all.extend_from_slice(&read);
+        }
+        Ok(all.freeze())
+    }
+
+    fn corrupt(&self, position: u64, found: &str) -> Error {
+        Damage::new(usize::try_from(position).unwrap_or(usize::MAX), found.to_owned()).at(self.name)
+    }
+
+    fn gap_after(&self, region: &Region) -> Error {
+        self.corrupt(region.end(), "an acknowledged write lies behind one that is not whole")
+    }
+
+    /// In the order in which they were written.
+    async fn live_regions(&self, head: FileHead) -> Result<Vec<Region>, Error> {
+        let count = self.len.saturating_sub(BLOCK_BYTES as u64).div_ceil(head.region_bytes);
+        let reads = stream::iter(0..count).map(|index| self.region(head, index));
+        let mut regions: Vec<Region> = reads.buffered(REGIONS_AT_ONCE).try_collect().await?;
+        if let Some(region) = regions.iter().find(|region| region.stray.is_some()) {
+            return Err(self.gap_after(region));
+        }
+        regions.retain(|region| !region.groups.is_empty());
+        regions.sort_by_key(Region::generation);
+        if regions.first().is_some_and(|first| first.generation() != Some(head.first_generation)) {
+            return Err(self.corrupt(0, "the oldest region is missing"));
+        }
+        match regions.windows(2).find(|pair| !pair[1].follows(&pair[0])) {
+            Some(pair) => Err(self.gap_after(&pair[0])),
+            None => Ok(regions),
+        }
+    }
+
+    async fn region(&self, head: FileHead, index: u64) -> Result<Region, Error> {
+        let position = region_position(index, head.region_bytes);
+        let is_live = |group: &Group| group.generation >= head.first_generation;
+        // Most groups are small, and a reclaimed region need not be read further.
+        let start = self.read(position, head.region_bytes.min(GROUP_BYTES_MAX as u64 / 16)).await?;
+        let mut region = Region { position, groups: Vec::new(), stray: None };
+        if Group::parse(head.salt, &start, 0).is_none_or(|first| is_live(&first)) {
+            let bytes = self.read(position, head.region_bytes).await?;
+            region.groups = whole_groups(head.salt, &bytes, is_live);
+            region.find_stray(head.salt, &bytes, is_live);
+        }
+        Ok(region)
+    }
+
+    /// Version 1 has two regions, and does not record when one is reclaimed.
+    async fn halves(&self, salt: u64) -> Result<Vec<Region>, Error> {
+        let half_bytes = self.len.saturating_sub(BLOCK_BYTES as u64) / 2;
+        let mut halves = Vec::new();
+        for position in [0, 1].map(|index| region_position(index, half_bytes)) {
+            let bytes = self.read(position, half_bytes).await?;
+            let groups = whole_groups(salt, &bytes, |first| first.sequence == 0);
+            let mut half = Region { position, groups, stray: None };
+            let (generation, count) = (half.generation(), half.groups.len());
+            half.find_stray(salt, &bytes, |group| {
+                group.sequence as usize > count && generation.is_none_or(|own| own == group.generation)
+            });
+            halves.push(half);
+        }
+        for at in [0, 1] {
+            let Some(stray) = halves[at].stray else { continue };
+            // A torn first group of a half that was being reused has spoiled some that were there before.
+            let was_being_reused = halves[at].end() - halves[at].position < GROUP_BYTES_MAX as u64
+                && halves[1 - at].generation().is_some_and(|other| other > stray);
+            if !was_being_reused {
+                return Err(self.gap_after(&halves[at]));
+            }
+        }
+        halves.retain(|half| half.stray.is_none());
+        halves.sort_by_key(Region::generation);
+        Ok(halves)
+    }
+}
+
+/// The groups at the start of a region, if the first one counts.
+fn whole_groups(salt: u64, bytes: &Bytes, counts: impl Fn(&Group) -> bool) -> Vec<Group> {
+    let (mut groups, mut position) = (Vec::<Group>::new(), 0);
+    while let Some(group) = Group::parse(salt, bytes, position) {
+        let follows = |last: &Group| {
+            last.generation == group.generation && last.sequence.wrapping_add(1) == group.sequence
+        };
+        if !groups.last().map_or_else(|| counts(&group), follows) {
+            break;
+        }
+        position += group.bytes;
+        groups.push(group);
+    }
+    groups
+}
+
+impl Region {
+    fn generation(&self) -> Option<u64> {
+        self.groups.first().map(|first| first.generation)
+    }
+
+    /// Where its whole groups end.
+    fn end(&self) -> u64 {
+        self.position + self.groups.iter().map(|group| group.bytes as u64).sum::<u64>()
+    }
+
+    fn find_stray(&mut self, salt: u64, bytes: &Bytes, is_later: impl Fn(&Group) -> bool) {
+        let positions = ((self.end() - self.position) as usize..bytes.len()).step_by(BLOCK_BYTES).skip(1);
+        let stray = positions.filter_map(|position| Group::parse(salt, bytes, position)).find(is_later);
+        self.stray = stray.map(|stray| stray.generation);
+    }
+
+    fn follows(&self, before: &Self) -> bool {
+        let (Some(last), Some(first)) = (before.groups.last(), self.groups.first()) else { return false };
+        // A write that failed for lack of space may be whole all the same, and its sequence was used again.
+        first.generation == last.generation + 1 && first.sequence.wrapping_sub(last.sequence) <= 1
+    }
+}

@@ -441,6 +441,8 @@ impl File for MemoryFile {
             let address = data.as_ptr() as usize;
             assert!(address.is_multiple_of(BLOCK_BYTES), "{}: memory of a direct write", self.path);
         }
+        let is_cached = !self.is_direct || sync == Sync::Kernel;
+        self.disk.state.borrow_mut().faults.counters.page_cache_writes += u64::from(is_cached);
         let write = InFlight {
             node: self.node,
             path: Rc::clone(&self.path),

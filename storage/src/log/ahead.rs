@@ -178,10 +178,10 @@ impl Log {
 
     async fn read_window_ahead(&self, window: Window) -> Result<(), Error> {
         let _reading = self.ahead().begin_reading(window.from);
-        let swaps = self.state.borrow().swaps;
+        let swaps = self.swaps();
         let Some(place) = self.place_of(window.from)? else { return Ok(()) };
         let chunk = self.read_segment(place, window.from, window.bytes).await?;
-        if let Some(chunk) = chunk.filter(|_| self.state.borrow().swaps == swaps) {
+        if let Some(chunk) = chunk.filter(|_| self.swaps() == swaps) {
             self.cache.keep_ahead(&self.ahead().shelf, chunk);
         }
         Ok(())
@@ -192,7 +192,7 @@ impl Log {
         let shelves = [&self.windows, &self.ahead().shelf];
         let is_there =
             self.tails.find(offset).is_some() || shelves.iter().any(|shelf| shelf.find_any(offset).is_some());
-        if !is_there && offset < self.state.borrow().durable_offset {
+        if !is_there && self.state.borrow().is_in_file(offset) {
             self.ahead().want(offset, bytes);
         }
     }

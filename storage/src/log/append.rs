@@ -1,4 +1,4 @@
-//! Append: the producer's sequence is checked, the batch gets its offsets and goes into the tail buffer. All at once.
+//! Append: the producer's sequence is checked, the batch gets its offsets and goes into the tail. All at once.
 
 use protocol::records::batch::{self, BatchError};
 use protocol::records::old::Entry;
@@ -6,7 +6,6 @@ use protocol::records::old::Entry;
 use super::{Log, State, Undo, is_time};
 use crate::Error;
 use crate::config::LogConfig;
-use crate::disk::Disk;
 use crate::facts::{Facts, Writer};
 use crate::format::SEGMENT_BYTES_MAX;
 use crate::producers::{Check, CheckMarker};
@@ -109,7 +108,7 @@ impl Log {
         if self.must_roll(state.active(), &facts, &config, now_ms) {
             state.roll_for(&facts, &config, now_ms);
         }
-        state.put(&*self.disk, batch, &facts, &stamp, now_ms);
+        state.put(batch, &facts, &stamp, now_ms);
         Ok(Appended {
             base_offset: facts.base_offset,
             last_offset: facts.last_offset,
@@ -123,10 +122,7 @@ impl Log {
         if let Some(fence) = &self.state.borrow().fence {
             return Err(fence.clone());
         }
-        match &*self.is_full.borrow() {
-            Some(is_full) if is_full.get() => Err(Error::Full),
-            _ => Ok(()),
-        }
+        if self.lacks_room() || self.is_stalled() { Err(Error::Full) } else { Ok(()) }
     }
 
     /// Kafka's conditions, in its order.
@@ -208,7 +204,7 @@ impl State {
         self.segments.push(segment);
     }
 
-    fn put(&mut self, disk: &dyn Disk, batch: &[u8], facts: &Facts, stamp: &Stamp, now_ms: i64) {
+    fn put(&mut self, batch: &[u8], facts: &Facts, stamp: &Stamp, now_ms: i64) {
         if let Some(producer_id) = facts.writer.producer_id() {
             let before = self.producers.get(producer_id).cloned();
             let sequence = match &facts.writer {
@@ -222,12 +218,15 @@ impl State {
         }
         let segment = self.segments.last_mut().expect("a log has a segment");
         let open = segment.open.as_mut().expect("the active segment is open");
-        let end = open.tail.end();
+        let end = open.tail.end().end;
         assert_eq!(end.position, segment.bytes, "content is where the tail says");
-        let slot = open.tail.push(disk, batch, facts.last_offset + 1);
-        if stamp.offsets == Offsets::Assign {
-            batch::stamp(slot, facts.base_offset, stamp.leader_epoch, stamp.log_append_time);
-        }
+        let mut latest = segment.latest;
+        latest.see(facts);
+        open.tail.push(batch, facts.base_offset..facts.last_offset + 1, latest, |copy| {
+            if stamp.offsets == Offsets::Assign {
+                batch::stamp(copy, facts.base_offset, stamp.leader_epoch, stamp.log_append_time);
+            }
+        });
         facts.apply(&mut self.producers, &mut open.indexes.aborted);
         if let Some(producer_id) = facts.writer.producer_id() {
             self.producers.heard(producer_id, now_ms);

@@ -12,8 +12,8 @@ use std::task::Poll;
 use bytes::Bytes;
 use protocol::records::compression::Decompressor;
 
-pub(super) use self::swap::Gate;
 use self::windows::{Windows, walk};
+use super::activity::{Activity, being_closed};
 use super::remove::FILES;
 use super::{Log, State, read_aborted};
 use crate::Error;
@@ -80,17 +80,16 @@ impl Log {
     ) -> LocalFuture<'static, Result<Compacted, Error>> {
         let log = Rc::clone(self);
         Box::pin(async move {
-            log.waiting.until(|| !log.state.borrow().is_truncating).await;
+            log.waiting.until(|| !log.is_running(Activity::Truncate)).await;
             log.may_compact()?;
-            if std::mem::replace(&mut log.state.borrow_mut().is_compacting, true) {
+            let Some(_running) = log.try_begin(Activity::Compact) else {
                 return Err(Error::Fenced("a compaction is under way".to_owned()));
-            }
-            let _turn = Compacting { log: &log };
+            };
             let mut compaction =
                 Compaction { log: &log, expired_ms, task, means, done: Compacted::default() };
             match compaction.run().await {
                 // Nothing is wrong: later there may be less to do.
-                Err(_) if log.state.borrow().is_truncating => {}
+                Err(_) if log.is_running(Activity::Truncate) => {}
                 ended => ended?,
             }
             Ok(compaction.done)
@@ -101,8 +100,10 @@ impl Log {
         let state = self.state.borrow();
         match &state.fence {
             Some(fence) => Err(fence.clone()),
-            None if state.is_ending => Err(Error::Fenced("the log is being closed".to_owned())),
-            None if state.is_truncating => Err(Error::Fenced("the log is being cut back".to_owned())),
+            None if state.activities.has(Activity::End) => Err(being_closed()),
+            None if state.activities.has(Activity::Truncate) => {
+                Err(Error::Fenced("the log is being cut back".to_owned()))
+            }
             None => Ok(()),
         }
     }
@@ -110,25 +111,13 @@ impl Log {
     /// Somebody looks into segments that compaction may replace meanwhile: then he looks again.
     pub(super) async fn steadily<T>(&self, look: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
         loop {
-            self.waiting.until(|| !self.state.borrow().is_swapping).await;
-            let swaps = self.state.borrow().swaps;
+            self.waiting.until(|| !self.is_running(Activity::Swap)).await;
+            let swaps = self.swaps();
             let found = look().await;
-            if self.state.borrow().swaps == swaps {
+            if self.swaps() == swaps {
                 return found;
             }
         }
-    }
-}
-
-/// The one compaction that runs.
-struct Compacting<'a> {
-    log: &'a Log,
-}
-
-impl Drop for Compacting<'_> {
-    fn drop(&mut self) {
-        self.log.state.borrow_mut().is_compacting = false;
-        self.log.waiting.wake_idle();
     }
 }
 

@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use protocol::ids::Uuid;
 
+use super::activity::Activity;
 use super::remove::{Doomed, DoomedUnsynced};
 use super::{Log, State};
 use crate::Error;
@@ -33,7 +34,7 @@ impl Log {
         if offset <= start {
             return Ok(start);
         }
-        state.start_offset = offset;
+        (state.start_offset, state.start_moved_ms) = (offset, now_ms);
         state.epochs_changed |= state.epochs.truncate_start(offset);
         if offset == state.end_offset && state.active().bytes > 0 {
             // Kafka: the active segment goes too, and an empty one says where the log goes on.
@@ -57,17 +58,8 @@ impl Log {
     pub fn close(self: &Rc<Self>) -> LocalFuture<'static, Result<Entry, Error>> {
         let log = Rc::clone(self);
         Box::pin(async move {
-            log.state.borrow_mut().is_ending = true;
-            log.waiting.wake_idle();
-            let is_at_rest =
-                |state: &State| !state.is_in_upkeep && !state.is_compacting && !state.is_truncating;
-            log.waiting.until(|| is_at_rest(&log.state.borrow())).await;
-            log.flush().await;
-            log.waiting.until(|| !log.state.borrow().is_flushing).await;
-            if let Some(fence) = log.fenced() {
-                return Err(fence);
-            }
-            log.clear_remains().await.inspect_err(|error| log.fence(error))?;
+            log.begin_ending().await;
+            log.flush_to_segments().await.inspect_err(|error| log.fence(error))?;
             log.remove_all_doomed().await.inspect_err(|error| log.fence(error))?;
             log.leave_in_order().await.inspect_err(|error| log.fence(error))?;
             let entry = log.entry(true);
@@ -115,9 +107,7 @@ impl Log {
         let Some(file) = file else { return Ok(()) };
         let cut = self.cut_to(&*file, bytes).await;
         cut.map_err(|error| Error::io(&self.path(base_offset, SegmentFile::Log), error))?;
-        if let Some(open) =
-            self.state.borrow_mut().segment_mut(base_offset).and_then(|segment| segment.open.as_mut())
-        {
+        if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
             open.synced = open.durable;
         }
         self.write_indexes(base_offset, i64::MAX).await
@@ -152,14 +142,11 @@ impl Log {
     pub fn delete(self: &Rc<Self>, id: Uuid) -> LocalFuture<'static, Result<Removal, Error>> {
         let log = Rc::clone(self);
         Box::pin(async move {
-            log.state.borrow_mut().is_ending = true;
+            // Order: those who hear of the fence see that it is no failure.
+            let ended = log.begin_ending();
             log.fence(&Error::Fenced("the log was deleted".to_owned()));
             log.state.borrow_mut().forget_unsynced();
-            let is_idle = |state: &State| {
-                let is_working = state.is_in_upkeep || state.is_compacting || state.is_truncating;
-                !state.is_flushing && !is_working
-            };
-            log.waiting.until(|| is_idle(&log.state.borrow())).await;
+            ended.await;
             let (topic, partition) = (&log.dir.topic, log.dir.partition);
             let aside = folder_name_aside(topic, partition, FolderState::Deleted, id);
             let folder = log.dir.folder();
@@ -207,18 +194,22 @@ impl Log {
 
 impl State {
     /// Takes segments wholly below the start out of the log, unless compaction is just replacing some: then it does
-    /// that afterwards.
+    /// that afterwards. One with a tail stays until that is written: a crash must not find a gap behind its file.
     pub(super) fn doom_segments(&mut self, now_ms: i64) {
-        if self.is_replacing {
+        if self.activities.has(Activity::Replace) {
             return;
         }
         let start_offset = self.start_offset;
-        let count = self.segments.windows(2).take_while(|pair| pair[1].base_offset <= start_offset).count();
+        let goes = |pair: &&[Segment]| {
+            pair[1].base_offset <= start_offset && pair[0].written_bytes() == pair[0].bytes
+        };
+        let count = self.segments.windows(2).take_while(goes).count();
         self.first_open = self.first_open.saturating_sub(count);
         for segment in self.segments.drain(..count) {
             let has_file = segment.open.as_ref().is_none_or(|open| !matches!(open.on_disk, OnDisk::Nothing));
             if has_file {
-                self.doomed.push_back(Doomed { base_offset: segment.base_offset, since_ms: now_ms });
+                let padded = segment.padded();
+                self.doomed.push_back(Doomed { base_offset: segment.base_offset, since_ms: now_ms, padded });
             }
             let base_offset = segment.base_offset;
             let unsynced = segment.open.filter(|open| open.synced != open.durable);
@@ -233,7 +224,9 @@ impl State {
         self.has_remains = false;
         self.doomed_unsynced.clear();
         for open in self.segments.iter_mut().filter_map(|segment| segment.open.as_mut()) {
-            open.synced = open.durable;
+            let written = open.tail.written();
+            open.tail.truncate(written.end.position);
+            (open.durable, open.synced) = (written, written);
         }
     }
 

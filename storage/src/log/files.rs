@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::rc::Rc;
 
+use super::activity::Activity;
 use super::{Log, LogConfig};
 use crate::Error;
 use crate::checkpoint::{print_partition_metadata, read_whole, write_atomically};
@@ -15,7 +16,7 @@ use crate::recovery::scan::{first_timestamp, index_segment};
 use crate::segment::aborted_index::AbortedIndex;
 use crate::segment::offset_index::OffsetIndex;
 use crate::segment::time_index::TimeIndex;
-use crate::segment::{Indexes, OnDisk, Segment};
+use crate::segment::{Indexes, OnDisk, Padded, Segment};
 
 /// A sealed segment that somebody reads.
 pub(super) struct Reader {
@@ -72,8 +73,8 @@ impl Readers {
 }
 
 impl Log {
-    /// The file of a segment that has something to write, ready for it: its last block is in memory.
-    pub(super) async fn file_to_write(&self, base_offset: i64) -> Result<Rc<dyn File>, Error> {
+    /// Makes the file of a segment that has something to write ready for it: its last block is in memory.
+    pub(super) async fn prepare_file(&self, base_offset: i64) -> Result<(), Error> {
         let is_new = {
             let state = self.state.borrow();
             let open = state.segment(base_offset).and_then(|segment| segment.open.as_ref());
@@ -94,28 +95,21 @@ impl Log {
                 return Err(Damage::new(missing.start as usize + read.len(), "the file ends here").at(&path));
             }
             let mut state = self.state.borrow_mut();
-            if let Some(open) = state.segment_mut(base_offset).and_then(|segment| segment.open.as_mut()) {
+            if let Some(open) = state.open_mut(base_offset) {
                 open.tail.fill(&read);
             }
         }
-        Ok(file)
+        Ok(())
     }
 
     /// Creates a segment's file, and the log's folder if it is the first.
     pub(super) async fn create(&self, base_offset: i64) -> Result<Rc<dyn File>, Error> {
         // Two that create the same file would cut what the other wrote.
-        let _turn = self.take_turn().await;
+        let _running = self.begin(Activity::Open).await?;
         match self.ready_file(base_offset)? {
             Some(file) => Ok(file),
             None => self.create_alone(base_offset).await,
         }
-    }
-
-    /// One at a time makes a file ready.
-    pub(super) async fn take_turn(&self) -> Turn<'_> {
-        self.waiting.until(|| !self.state.borrow().is_preparing).await;
-        self.state.borrow_mut().is_preparing = true;
-        Turn { log: self }
     }
 
     fn ready_file(&self, base_offset: i64) -> Result<Option<Rc<dyn File>>, Error> {
@@ -126,7 +120,8 @@ impl Log {
 
     async fn create_alone(&self, base_offset: i64) -> Result<Rc<dyn File>, Error> {
         // Order: a segment's existence says that everything before it is on stable storage.
-        self.sync_written().await?;
+        self.sync_durable().await?;
+        self.trim_before(base_offset).await?;
         let folder = self.dir.folder();
         self.create_folder(&folder).await?;
         let path = self.path(base_offset, SegmentFile::Log);
@@ -139,10 +134,25 @@ impl Log {
         }
         self.disk.sync_dir(&folder).await.map_err(failed)?;
         let mut state = self.state.borrow_mut();
-        if let Some(open) = state.segment_mut(base_offset).and_then(|segment| segment.open.as_mut()) {
+        if let Some(open) = state.open_mut(base_offset) {
             open.on_disk = OnDisk::Ready(Rc::clone(&file));
         }
         Ok(file)
+    }
+
+    /// Truncates earlier segments to their content. After a crash Apache Kafka takes zeros behind a segment's last
+    /// batch for corruption, and deletes all later segments.
+    async fn trim_before(&self, base_offset: i64) -> Result<(), Error> {
+        let padded: Vec<Padded> = {
+            let state = self.state.borrow();
+            let doomed = state.doomed.iter().filter_map(|doomed| doomed.padded.clone());
+            let earlier = state.open_segments().filter(|segment| segment.base_offset < base_offset);
+            doomed.chain(earlier.filter_map(Segment::padded)).collect()
+        };
+        for Padded { file, bytes } in padded {
+            self.cut_to(&*file, bytes).await.map_err(|error| Error::io(&self.dir.folder(), error))?;
+        }
+        Ok(())
     }
 
     pub(super) async fn create_folder(&self, folder: &str) -> Result<(), Error> {
@@ -167,13 +177,13 @@ impl Log {
             return Ok(file);
         }
         // One who comes second would take what the first has written meanwhile for damage.
-        let _turn = self.take_turn().await;
+        let _running = self.begin(Activity::Open).await?;
         if let Some(file) = self.ready_file(base_offset)? {
             return Ok(file);
         }
         let bytes = {
             let state = self.state.borrow();
-            state.segment(base_offset).ok_or_else(|| gone(base_offset))?.durable_bytes()
+            state.segment(base_offset).ok_or_else(|| gone(base_offset))?.written_bytes()
         };
         let path = self.path(base_offset, SegmentFile::Log);
         let file = self.disk.open(&path, Mode::Direct).await.map_err(|error| Error::opening(&path, error))?;
@@ -210,7 +220,7 @@ impl Log {
 
     /// The files of an index were whole and yet wrong: their entries are taken from the content instead.
     pub(super) async fn remake_indexes(&self, base_offset: i64) -> Result<(), Error> {
-        let swaps = self.state.borrow().swaps;
+        let swaps = self.swaps();
         let (file, is_open) = match self.is_open(base_offset) {
             true => (self.open_file(base_offset).await?, true),
             false => (Rc::clone(&self.reader(base_offset).await?.file), false),
@@ -219,12 +229,12 @@ impl Log {
         let path = self.path(base_offset, SegmentFile::Log);
         let made = index_segment(&file, &path, base_offset, place.bytes, &self.config()).await?;
         let mut state = self.state.borrow_mut();
-        if state.swaps != swaps {
+        if state.activities.swaps() != swaps {
             return Ok(());
         }
         if !is_open {
             state.readers.put(Rc::new(Reader::new(base_offset, file, &made.offsets)));
-        } else if let Some(open) = state.segment_mut(base_offset).and_then(|segment| segment.open.as_mut()) {
+        } else if let Some(open) = state.open_mut(base_offset) {
             // What was appended meanwhile is not in there. An index may lack entries.
             open.indexes.offsets = made.offsets;
         }
@@ -244,7 +254,11 @@ impl Log {
         let (known, bytes, swaps) = {
             let mut state = self.state.borrow_mut();
             let bytes = state.segment(base_offset).map(|segment| segment.bytes);
-            (state.readers.get(base_offset), bytes.ok_or_else(|| gone(base_offset))?, state.swaps)
+            (
+                state.readers.get(base_offset),
+                bytes.ok_or_else(|| gone(base_offset))?,
+                state.activities.swaps(),
+            )
         };
         if let Some(reader) = known {
             return Ok(reader);
@@ -255,22 +269,13 @@ impl Log {
         let reader = Rc::new(Reader::new(base_offset, file, &indexes.offsets));
         let mut state = self.state.borrow_mut();
         // What was opened while names changed is for nobody else.
-        if state.segment(base_offset).is_some() && state.swaps == swaps && !state.is_swapping {
+        if state.segment(base_offset).is_some()
+            && state.activities.swaps() == swaps
+            && !state.activities.has(Activity::Swap)
+        {
             state.readers.put(Rc::clone(&reader));
         }
         Ok(reader)
-    }
-}
-
-/// The right to make a file ready.
-pub(super) struct Turn<'a> {
-    log: &'a Log,
-}
-
-impl Drop for Turn<'_> {
-    fn drop(&mut self) {
-        self.log.state.borrow_mut().is_preparing = false;
-        self.log.waiting.wake_idle();
     }
 }
 

@@ -1,298 +1,187 @@
-//! Flush: everything that has gathered becomes durable, one flight after the other.
-//!
-//! Rules that recovery relies on:
-//! - A flight begins when the one before it is over. So whatever follows a flight in the file proves that all
-//!   of the flight was durable.
-//! - Small flights that a commit log has are flushed together, before any other flight begins and before there are many of
-//!   them: a power cut tears no more than of one flight, and what it tears the commit log brings back.
-//! - A segment's file is created when everything before it is durable, and its name is durable before its
-//!   first flight.
-//! - Beyond the content the file holds zeros, or ends: nothing is ever written there but a flight.
+//! Flush: pending batches become durable. A log does that in its core's group commit (`commit.rs`) or, here,
+//! directly in its segment. One flush runs at a time; what is appended meanwhile joins the next.
 
-use std::future::poll_fn;
-use std::io;
 use std::rc::Rc;
-use std::task::Poll;
 
-use bytes::Bytes;
-
-use super::{Durability, Log, State};
+use super::activity::Activity;
+use super::write::Extent;
+use super::{Log, State};
 use crate::Error;
-use crate::commit_log::Guest;
-use crate::disk::{Class, File, LocalFuture, Sync};
+use crate::commit_log::Staging;
+use crate::disk::LocalFuture;
 use crate::format::SegmentFile;
 use crate::segment::Mark;
-use crate::segment::writer::Flight;
 
-/// What one flight carried: nothing, if it failed.
+/// What one flush made durable: nothing, if it failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flushed {
     pub batches: u32,
-    /// Whole blocks, as they were written.
+    /// As written: whole blocks of a segment, or the batches alone in a commit log.
     pub bytes: u64,
 }
 
-impl Flushed {
-    pub(super) fn of(flight: &Flight) -> Self {
-        let bytes = flight.writes.iter().map(|(_, data)| data.len() as u64).sum();
-        Self { batches: flight.batches, bytes }
-    }
-}
-
 impl Log {
-    /// Whether something was appended that no running flush will write. If so, spawn [`Self::flush`].
+    /// Whether something was appended that no running flush covers. If so, hand the log to a
+    /// [`GroupCommit`](crate::group_commit::GroupCommit), or spawn [`Self::flush`].
     pub fn needs_flush(&self) -> bool {
         let state = self.state.borrow();
-        !state.is_flushing && state.fence.is_none() && state.first_dirty().is_some()
+        state.activities.allows(Activity::Flush)
+            && state.fence.is_none()
+            && !state.is_stalled
+            && state.first_pending().is_some()
     }
 
-    /// Writes until everything appended is durable. What is appended while a write is in flight joins the
-    /// next one. At most one runs; a second returns at once. Run it to its end: dropped half-way, nobody
-    /// could say what is on disk, and the log is fenced.
+    /// Flushes until everything appended is durable. Returns at once if another flush runs. Do not cancel it:
+    /// that fences the log.
     pub fn flush(self: &Rc<Self>) -> LocalFuture<'static, ()> {
         let log = Rc::clone(self);
         Box::pin(async move {
             while log.needs_flush() {
-                log.write_once().await;
+                log.flush_step().await;
             }
         })
     }
 
-    /// The first step of [`Self::flush`] and, repeated while [`Self::needs_flush`], all of it: one flight, and
-    /// what it carried. For whoever wants to know how long each took.
+    /// One step of [`Self::flush`], and what it made durable.
     pub fn flush_once(self: &Rc<Self>) -> LocalFuture<'static, Flushed> {
         let log = Rc::clone(self);
-        Box::pin(async move { if log.needs_flush() { log.write_once().await } else { Flushed::default() } })
+        Box::pin(async move { log.flush_step().await })
     }
 
-    async fn write_once(&self) -> Flushed {
-        let turn = Turn::begin(self);
-        let mut flushed = Flushed::default();
-        if let Some(base_offset) = self.next_to_write() {
-            match self.write_segment(base_offset).await {
-                Ok(written) => flushed = written,
-                Err(error) if error.passes() => self.take_back(error).await,
-                Err(error) => self.fence(&error),
-            }
+    async fn flush_step(&self) -> Flushed {
+        if let Some(commit_log) = self.commit_log()
+            && let Staging::Staged(group, flushed) = self.stage(commit_log.frame_bytes_max())
+        {
+            return commit_log.commit_soon(group).await.map_or(Flushed::default(), |()| flushed);
         }
-        turn.end();
-        flushed
+        self.flush_directly().await
     }
 
-    fn next_to_write(&self) -> Option<i64> {
-        let state = self.state.borrow();
-        if state.fence.is_some() { None } else { state.first_dirty() }
-    }
-
-    async fn write_segment(&self, base_offset: i64) -> Result<Flushed, Error> {
-        self.clear_remains().await?;
-        let file = self.file_to_write(base_offset).await?;
-        loop {
-            if let Some(boarded) = self.board(base_offset) {
-                return self.commit(base_offset, &*file, boarded).await;
+    /// Writes the oldest pending batches to their segment, with whatever its tail holds before them.
+    pub(crate) async fn flush_directly(&self) -> Flushed {
+        let running = self.needs_flush().then(|| self.try_begin(Activity::Flush));
+        let Some(mut running) = running.flatten() else { return Flushed::default() };
+        let flushing = async {
+            match self.write_pending().await {
+                Ok(flushed) => return flushed,
+                Err(error) => self.fail_flush(&error),
             }
-            if self.berth.get().is_none() || !self.needs_commit_log() {
+            match self.clear_remains().await {
+                // Else the next flush tries again, before it writes anything.
+                Err(error) if !error.passes() => self.fence(&error),
+                _ => {}
+            }
+            Flushed::default()
+        };
+        running.critical(flushing).await
+    }
+
+    async fn write_pending(&self) -> Result<Flushed, Error> {
+        self.clear_remains().await?;
+        let first = self.state.borrow().first_pending();
+        let Some(base_offset) = first else { return Ok(Flushed::default()) };
+        self.prepare_file(base_offset).await?;
+        self.write_segment(base_offset, Extent::Pending).await
+    }
+
+    /// For who ends or truncates the log: everything is in the segments' files, or was taken back.
+    pub(super) async fn flush_to_segments(&self) -> Result<(), Error> {
+        self.resume();
+        loop {
+            self.waiting.until(|| !self.is_running(Activity::Flush)).await;
+            if !self.needs_flush() {
                 break;
             }
-            // Order: what a flight follows is on stable storage in the log's own file.
-            self.sync_written().await?;
+            self.flush_directly().await;
         }
-        // Order: taken off at the last moment, so that all who came meanwhile are on board.
-        let flight = self.state.borrow_mut().take_off(base_offset);
-        let Some(flight) = flight else { return Ok(Flushed::default()) };
-        let flushed = Flushed::of(&flight);
-        let sync = match self.config().durability {
-            Durability::Synced => Sync::Durable,
-            Durability::Written => Sync::Later,
-        };
-        all(self.writes_of(base_offset, &*file, &flight.writes, sync)).await?;
-        self.land(base_offset, flight, sync == Sync::Durable);
-        Ok(flushed)
+        if self.is_stalled() {
+            return Err(Error::Full);
+        }
+        self.fenced().map_or(Ok(()), Err)?;
+        self.clear_remains().await?;
+        self.write_durable().await
     }
 
-    /// All of a flight is written: readers may see it, and those who wait are told.
-    pub(super) fn land(&self, base_offset: i64, flight: Flight, is_synced: bool) {
-        let durable_offset = flight.end.offset;
+    /// A segment is durable up to `mark`: readers may see it, and those who wait are woken.
+    pub(super) fn advance_durable(&self, base_offset: i64, mark: Mark) {
         {
             let mut state = self.state.borrow_mut();
-            if state.fence.is_some() {
-                return;
-            }
             if let Some(segment) = state.segment_mut(base_offset) {
-                segment.landed(flight.end, flight.latest, is_synced);
+                segment.set_durable(mark);
             }
-            state.durable_offset = durable_offset;
+            let before = std::mem::replace(&mut state.durable_offset, mark.end.offset);
+            assert!(before < mark.end.offset, "the durable offset only rises");
+            state.thin_undo(before);
             state.upkeep_refused = false;
             state.removal_refused = false;
-            if is_synced {
-                state.forget_undo(durable_offset);
-            }
         }
-        if self.config().keeps_tail {
-            for chunk in flight.chunks {
-                self.cache.keep_tail(&self.tails, chunk);
-            }
-        }
-        self.waiting.advance(durable_offset);
+        self.waiting.advance(mark.end.offset);
     }
 
-    /// The writes of a flight.
-    pub(super) fn writes_of<'a>(
-        &'a self,
-        base_offset: i64,
-        file: &'a dyn File,
-        writes: &[(u64, Bytes)],
-        sync: Sync,
-    ) -> Vec<LocalFuture<'a, Result<(), Error>>> {
-        let write = |(position, data): &(u64, Bytes)| -> LocalFuture<'a, Result<(), Error>> {
-            let writing = file.write_at(*position, data.clone(), sync, Class::Append);
-            let failed = move |error| Error::io(&self.path(base_offset, SegmentFile::Log), error);
-            Box::pin(async move { writing.await.map_err(failed) })
-        };
-        writes.iter().map(write).collect()
-    }
-
-    /// There was no room, or no file to be had. The appends that are not durable never happened: those who wait for them
-    /// hear so, and the next append gets their offsets.
-    async fn take_back(&self, error: Error) {
+    /// After a lack of space, files or memory, the pending appends are taken back: those who wait for them get
+    /// the error, and the next append gets their offsets. Any other error fences the log.
+    pub(super) fn fail_flush(&self, error: &Error) {
+        if !error.passes() {
+            return self.fence(error);
+        }
         let durable_offset = {
             let mut state = self.state.borrow_mut();
+            // Other records under offsets that a follower has would split the replicas within one leader epoch.
+            if state.replicated_offset > state.durable_offset && !state.activities.has(Activity::Truncate) {
+                state.is_stalled = true;
+                return;
+            }
             state.roll_back();
             state.has_remains = true;
             state.durable_offset
         };
-        let error = if error.is_full() { Error::Full } else { error };
+        let error = if error.is_full() { Error::Full } else { error.clone() };
         self.waiting.fail(durable_offset, false, &error);
-        self.waiting.wake_idle();
-        match self.clear_remains().await {
-            // The next flight tries again, before it writes anything.
-            Err(error) if !error.passes() => self.fence(&error),
-            _ => {}
-        }
     }
 
-    /// What part of a flight that was taken back did reach the disk goes before anything else is written there, or a crash
-    /// could find it behind what comes next.
-    pub(super) async fn clear_remains(&self) -> Result<(), Error> {
+    /// A flush found no space for batches that a follower has fetched. They stay pending and appends are refused
+    /// until [`Self::resume`].
+    pub fn is_stalled(&self) -> bool {
+        self.state.borrow().is_stalled
+    }
+
+    /// Lets the next flush try again.
+    pub fn resume(&self) {
+        self.state.borrow_mut().is_stalled = false;
+    }
+
+    /// Whatever reached the disk of appends that were taken back goes before others get their offsets, or a
+    /// crash could bring it back behind them.
+    async fn clear_remains(&self) -> Result<(), Error> {
         if !self.state.borrow().has_remains {
             return Ok(());
         }
-        let cut = {
+        // Order: truncating the file gives up the space that is reserved for its tail.
+        self.write_durable().await?;
+        let last = {
             let state = self.state.borrow();
-            let written = state.open_segments().filter_map(|segment| {
-                let open = segment.open.as_ref()?;
-                Some((segment.base_offset, open.on_disk.file()?, open.durable.end.position))
+            let files = state.open_segments().filter_map(|segment| {
+                Some((segment.base_offset, segment.open.as_ref()?.on_disk.file()?, segment.written_bytes()))
             });
-            written.last()
+            files.last()
         };
-        if let Some((base_offset, file, bytes)) = cut {
+        if let Some((base_offset, file, bytes)) = last {
             let cut = self.cut_to(&*file, bytes).await;
-            cut.map_err(|error| Error::io(&self.path(base_offset, SegmentFile::Log), error))?;
-            if let Some(open) =
-                self.state.borrow_mut().segment_mut(base_offset).and_then(|it| it.open.as_mut())
-            {
+            if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
                 open.room.reserved = 0;
             }
+            cut.map_err(|error| Error::io(&self.path(base_offset, SegmentFile::Log), error))?;
         }
-        self.recall(self.durable_offset()).await?;
+        self.revoke(self.durable_offset()).await?;
         self.state.borrow_mut().has_remains = false;
         Ok(())
-    }
-
-    /// Makes what was written so far survive a power cut by this log's own files: with [`Durability::Written`], and what
-    /// otherwise only a commit log would bring back. Else nothing to do.
-    pub fn sync(self: &Rc<Self>) -> LocalFuture<'static, Result<(), Error>> {
-        let log = Rc::clone(self);
-        Box::pin(async move { log.sync_written().await })
-    }
-
-    /// Up to where the log is now. What lands meanwhile is left: in a busy log something always does, and it would be flushed
-    /// without end.
-    pub(super) async fn sync_written(&self) -> Result<(), Error> {
-        let written_offset = self.durable_offset();
-        loop {
-            let doomed = {
-                let state = self.state.borrow();
-                let doomed = state.doomed_unsynced.first();
-                doomed.map(|doomed| (doomed.base_offset, Rc::clone(&doomed.file)))
-            };
-            let Some((base_offset, file)) = doomed else { break };
-            self.synced(base_offset, self.flush_file(&*file).await)?;
-            self.state.borrow_mut().doomed_unsynced.retain(|doomed| doomed.base_offset != base_offset);
-        }
-        loop {
-            let (next, swaps) = {
-                let state = self.state.borrow();
-                (state.first_unsynced(), state.swaps)
-            };
-            let Some((base_offset, file, mark)) = next else { return Ok(()) };
-            self.synced(base_offset, self.flush_file(&*file).await)?;
-            let mut state = self.state.borrow_mut();
-            if state.swaps != swaps {
-                // It may have been cut back meanwhile.
-                continue;
-            }
-            let Some(segment) = state.segment_mut(base_offset) else { continue };
-            // A segment that was sealed meanwhile is synced anyway, and another flush may have come further.
-            if let Some(open) = &mut segment.open
-                && open.synced.end.position <= mark.end.position
-            {
-                open.synced = mark;
-            }
-            state.forget_undo(mark.end.offset);
-            if mark.end.offset >= written_offset {
-                return Ok(());
-            }
-        }
-    }
-}
-
-impl Log {
-    /// Cuts a file, for good.
-    pub(super) async fn cut_to(&self, file: &dyn File, bytes: u32) -> io::Result<()> {
-        file.truncate(u64::from(bytes)).await?;
-        self.flush_file(file).await
-    }
-
-    /// One at a time: of two that overlap, one may fail for what the other then takes for done. A flush that
-    /// fails is never mere lack of room, whatever it says: the next one would not tell what was lost.
-    pub(super) async fn flush_file(&self, file: &dyn File) -> io::Result<()> {
-        let _turn = self.begin_syncing().await.map_err(io::Error::other)?;
-        let flushed = file.sync().await;
-        flushed.map_err(|error| {
-            let error = io::Error::other(format!("flush failed: {error}"));
-            // Order: fenced before the next one gets its turn.
-            self.fence(&Error::io(&self.dir.folder(), io::Error::other(error.to_string())));
-            error
-        })
-    }
-
-    pub(super) async fn begin_syncing(&self) -> Result<Syncing<'_>, Error> {
-        self.waiting.until(|| !self.state.borrow().is_syncing).await;
-        if let Some(fence) = self.fenced() {
-            return Err(fence);
-        }
-        self.state.borrow_mut().is_syncing = true;
-        Ok(Syncing { log: self })
-    }
-
-    /// A flush of what was written that fails fences the log.
-    fn synced(&self, base_offset: i64, result: io::Result<()>) -> Result<(), Error> {
-        if let Err(error) = result {
-            let error = Error::io(&self.path(base_offset, SegmentFile::Log), error);
-            self.fence(&error);
-            return Err(error);
-        }
-        self.fenced().map_or(Ok(()), Err)
     }
 }
 
 impl State {
-    fn take_off(&mut self, base_offset: i64) -> Option<Flight> {
-        if self.fence.is_some() {
-            return None;
-        }
-        self.segment_mut(base_offset)?.open.as_mut()?.tail.take_off()
+    /// The first segment with batches that are not durable.
+    pub(super) fn first_pending(&self) -> Option<i64> {
+        self.open_segments().find(|segment| segment.pending_bytes() > 0).map(|segment| segment.base_offset)
     }
 
     /// Back to what is durable, as if nothing had been appended since.
@@ -317,79 +206,25 @@ impl State {
             self.epochs_changed |= self.epochs.assign(epoch, durable_offset);
         }
         self.end_offset = durable_offset;
+        self.replicated_offset = 0;
     }
 
-    pub(super) fn forget_undo(&mut self, offset: i64) {
-        while self.undo.front().is_some_and(|undo| undo.last_offset < offset) {
-            self.undo.pop_front();
-        }
-    }
-
-    /// The first segment that was written since it was last synced.
-    pub(super) fn first_unsynced(&self) -> Option<(i64, Rc<dyn File>, Mark)> {
-        self.open_segments().find_map(|segment| {
-            let open = segment.open.as_ref()?;
-            let file = open.on_disk.file().filter(|_| open.synced != open.durable)?;
-            Some((segment.base_offset, file, open.durable))
-        })
-    }
-}
-
-/// All at once. Returns when the last one is over, whatever became of the others; a failure that does not pass counts most.
-pub(super) async fn all(mut running: Vec<LocalFuture<'_, Result<(), Error>>>) -> Result<(), Error> {
-    let mut result = Ok(());
-    poll_fn(|context| {
-        running.retain_mut(|one| match one.as_mut().poll(context) {
-            Poll::Pending => true,
-            Poll::Ready(Ok(())) => false,
-            Poll::Ready(Err(error)) => {
-                if result.as_ref().err().is_none_or(Error::passes) {
-                    result = Err(error);
-                }
-                false
+    /// Durable batches are undone only for a checkpoint, and only back to the end of a segment write. That takes
+    /// each producer's first batch since then, so the others among those from `offset` on are dropped.
+    fn thin_undo(&mut self, offset: i64) {
+        let from = self.undo.partition_point(|undo| undo.last_offset < offset);
+        let mut kept = from;
+        for at in from..self.undo.len() {
+            let undo = &self.undo[at];
+            let previous = undo.before.as_ref().and_then(|before| before.last_batch());
+            let is_covered = undo.last_offset < self.durable_offset
+                && undo.sequence.is_some()
+                && previous.is_some_and(|previous| previous.last_offset >= self.last_write_offset);
+            if !is_covered {
+                self.undo.swap(kept, at);
+                kept += 1;
             }
-        });
-        if running.is_empty() { Poll::Ready(()) } else { Poll::Pending }
-    })
-    .await;
-    result
-}
-
-/// The one flush that runs.
-struct Turn<'a> {
-    log: &'a Log,
-    is_over: bool,
-}
-
-impl<'a> Turn<'a> {
-    fn begin(log: &'a Log) -> Self {
-        log.state.borrow_mut().is_flushing = true;
-        Self { log, is_over: false }
-    }
-
-    fn end(mut self) {
-        self.is_over = true;
-    }
-}
-
-impl Drop for Turn<'_> {
-    fn drop(&mut self) {
-        self.log.state.borrow_mut().is_flushing = false;
-        if !self.is_over {
-            self.log.fence(&Error::Fenced("a flush was abandoned".to_owned()));
         }
-        self.log.waiting.wake_idle();
-    }
-}
-
-/// The one flush of a file that runs.
-pub(super) struct Syncing<'a> {
-    log: &'a Log,
-}
-
-impl Drop for Syncing<'_> {
-    fn drop(&mut self) {
-        self.log.state.borrow_mut().is_syncing = false;
-        self.log.waiting.wake_idle();
+        self.undo.truncate(kept);
     }
 }

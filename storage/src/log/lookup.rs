@@ -1,5 +1,7 @@
 //! Offsets by timestamp, and the transactions that a reader of committed records must leave out.
 
+use std::collections::VecDeque;
+use std::io;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -13,7 +15,7 @@ use crate::Error;
 use crate::disk::LocalFuture;
 use crate::format::{Damage, SegmentFile};
 use crate::segment::aborted_index::AbortedTransaction;
-use crate::segment::reader::Step;
+use crate::segment::reader::{Step, Walk};
 
 /// A record found by its time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,11 +123,11 @@ impl Log {
         let aborted = match known {
             Some(aborted) => aborted,
             None => {
-                let swaps = self.state.borrow().swaps;
+                let swaps = self.swaps();
                 let read = read_aborted(&*self.disk, &self.dir.folder(), base_offset).await;
                 let aborted = Rc::new(read.map_err(|error| self.blame(error, from))?);
                 let mut state = self.state.borrow_mut();
-                if state.swaps == swaps
+                if state.activities.swaps() == swaps
                     && let Some(segment) = state.segment_mut(base_offset)
                 {
                     segment.aborted = Some(Rc::clone(&aborted));
@@ -189,7 +191,7 @@ impl Log {
         wanted: Wanted,
     ) -> Result<Option<Timestamped>, Error> {
         let path = self.path(place.base_offset, SegmentFile::Log);
-        let mut walk = self.walk_to(place, from, |_| SEARCH_BYTES).await?;
+        let mut walk = self.walk_durable(place, from).await?;
         let mut checked = Checked { path: &path, expected: place.base_offset, next: place.next };
         let mut decompressor = Decompressor::new();
         loop {
@@ -209,6 +211,43 @@ impl Log {
     }
 }
 
+/// The durable batches of a segment: those in its file, then those in its tail.
+struct DurableWalk {
+    file: Option<Walk>,
+    tail: VecDeque<Step>,
+}
+
+impl DurableWalk {
+    async fn next(&mut self) -> io::Result<Step> {
+        let step = match &mut self.file {
+            Some(walk) => walk.next().await?,
+            None => Step::End,
+        };
+        Ok(if matches!(step, Step::End) { self.tail.pop_front().unwrap_or(Step::End) } else { step })
+    }
+}
+
+impl Log {
+    /// Does not begin beyond the batch that holds `from`.
+    async fn walk_durable(&self, place: SegmentPlace, from: i64) -> Result<DurableWalk, Error> {
+        // Order: both in one turn, since a write moves batches from the tail to the file.
+        let (place, tail, needs_file) = {
+            let state = self.state.borrow();
+            let open = state.segment(place.base_offset).and_then(|segment| segment.open.as_ref());
+            let durable = open.into_iter().flat_map(|open| {
+                let batches = open.tail.batches_from(from);
+                batches.take_while(|batch| batch.mark.end.offset <= open.durable.end.offset)
+            });
+            let tail = durable.map(|it| Step::Batch { position: it.position(), bytes: it.data.clone() });
+            let bytes = state.segment_place(place.base_offset).map_or(place.bytes, |now| now.bytes);
+            let needs_file = open.is_none_or(|open| from < open.tail.written().end.offset);
+            (SegmentPlace { bytes, ..place }, tail.collect(), needs_file)
+        };
+        let file = if needs_file { Some(self.walk_to(place, from, |_| SEARCH_BYTES).await?) } else { None };
+        Ok(DurableWalk { file, tail })
+    }
+}
+
 /// The segment's batches that may hold its largest timestamp, by what they say of themselves.
 #[derive(Default)]
 struct Largest {
@@ -222,7 +261,7 @@ impl Log {
     /// The first of the records with the largest timestamp among those from `from` on, wherever in the segment.
     async fn largest_in(&self, place: SegmentPlace, from: i64) -> Result<Option<Timestamped>, Error> {
         let path = self.path(place.base_offset, SegmentFile::Log);
-        let mut walk = self.walk_to(place, from, |_| SEARCH_BYTES).await?;
+        let mut walk = self.walk_durable(place, from).await?;
         let mut checked = Checked { path: &path, expected: place.base_offset, next: place.next };
         let mut largest = Largest::default();
         loop {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use super::Log;
+use super::activity::Activity;
 use crate::Error;
 use crate::format::{Damage, Fate, SegmentFile, parse_segment_file_name};
 use crate::segment::{OnDisk, Segment};
@@ -15,14 +16,14 @@ impl Log {
     pub async fn check_files(&self) -> Result<(), Error> {
         let (expected, swaps): (Vec<_>, _) = {
             let state = self.state.borrow();
-            (state.segments.iter().filter_map(least_file_bytes).collect(), state.swaps)
+            (state.segments.iter().filter_map(least_file_bytes).collect(), state.activities.swaps())
         };
         if expected.is_empty() {
             return Ok(());
         }
         let found = self.segment_file_lengths().await?;
         let state = self.state.borrow();
-        if state.swaps != swaps || state.is_swapping || state.is_ending {
+        if state.activities.swaps() != swaps || state.activities.has_any(&[Activity::Swap, Activity::End]) {
             return Ok(());
         }
         for (base_offset, bytes) in expected.into_iter().filter(|(base, _)| state.segment(*base).is_some()) {
@@ -43,8 +44,7 @@ impl Log {
         let state = self.state.borrow();
         let is_named = |segment: &Segment| *path == self.path(segment.base_offset, SegmentFile::Log);
         source.kind() == io::ErrorKind::NotFound
-            && !state.is_swapping
-            && !state.is_ending
+            && !state.activities.has_any(&[Activity::Swap, Activity::End])
             && state.segments.iter().any(is_named)
     }
 

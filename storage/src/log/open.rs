@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::num::NonZero;
 use std::rc::Rc;
 
+use super::activity::Activities;
 use super::remove::Doomed;
 use super::waiting::Waiting;
 use super::{Log, LogConfig, LogDir, State, Unusual, files};
@@ -15,7 +16,7 @@ use crate::disk::{Disk, LocalFuture};
 use crate::leader_epochs::LeaderEpochs;
 use crate::producers::Producers;
 use crate::recovery::{Recovered, recover, truncation};
-use crate::segment::writer::{Place, Tail};
+use crate::segment::tail::Place;
 use crate::segment::{Latest, Mark, OnDisk, Segment};
 
 impl Log {
@@ -68,7 +69,8 @@ impl Log {
                 is_full: RefCell::new(None),
                 state: RefCell::new(state),
                 waiting: Waiting::default(),
-                berth: OnceCell::new(),
+                committer: OnceCell::new(),
+                is_scheduled: Cell::new(false),
                 left_offset: Cell::new(0),
             });
             if is_recovered {
@@ -90,10 +92,13 @@ impl State {
             segments: vec![Segment::fresh(offset, config, now_ms)],
             first_open: 0,
             start_offset: offset,
+            start_moved_ms: i64::MIN,
             saved_start_offset: offset,
             wants_start_saved: false,
             end_offset: offset,
             durable_offset: offset,
+            replicated_offset: 0,
+            last_write_offset: offset,
             producers: Producers::default(),
             epochs: LeaderEpochs::default(),
             epochs_changed: false,
@@ -101,16 +106,8 @@ impl State {
             fence: None,
             has_remains: false,
             has_folder: false,
-            is_flushing: false,
-            is_in_upkeep: false,
-            is_preparing: false,
-            is_syncing: false,
-            is_compacting: false,
-            is_replacing: false,
-            is_swapping: false,
-            swaps: 0,
-            is_ending: false,
-            is_truncating: false,
+            is_stalled: false,
+            activities: Activities::default(),
             doomed: VecDeque::new(),
             doomed_unsynced: Vec::new(),
             aside: VecDeque::new(),
@@ -140,6 +137,7 @@ impl State {
             start_offset: known.log_start_offset,
             end_offset: active.next_offset,
             durable_offset: active.next_offset,
+            last_write_offset: active.next_offset,
             producers: known.producers(),
             epochs: LeaderEpochs::new(known.epochs()),
             has_folder: true,
@@ -155,6 +153,7 @@ impl State {
             start_offset: recovered.start_offset,
             end_offset: recovered.end_offset,
             durable_offset: recovered.end_offset,
+            last_write_offset: recovered.end_offset,
             producers: recovered.producers,
             epochs: recovered.epochs,
             epochs_changed: true,
@@ -176,9 +175,7 @@ fn untouched(active: &catalogue::Segment, config: &LogConfig, now_ms: i64) -> Se
     segment.bytes = active.bytes;
     segment.latest = latest(active);
     if let Some(open) = &mut segment.open {
-        open.tail = Tail::new(active.base_offset, end);
-        open.durable = Mark { end, latest: segment.latest };
-        open.synced = open.durable;
+        open.continue_at(active.base_offset, Mark { end, latest: segment.latest });
         open.first_timestamp = active.first_timestamp;
         open.on_disk = OnDisk::Untouched;
         open.indexed_bytes = active.bytes;

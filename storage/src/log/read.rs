@@ -53,20 +53,51 @@ impl Log {
         before: i64,
         at_least_one: bool,
     ) -> ReadOutcome {
-        let (start, end, before) = {
-            let state = self.state.borrow();
-            (state.start_offset, state.end_offset, before.min(state.durable_offset))
-        };
+        self.read_range(Ask { from, bytes_max, before: before.min(self.durable_offset()), at_least_one })
+    }
+
+    /// As [`Self::read`] up to the log's end, so that a follower's fsync overlaps with the leader's. The caller sees
+    /// to it that the leader epoch ends if this log loses them in a crash. Short of that, and of a truncation, the
+    /// batches stay: see [`Self::is_stalled`].
+    pub fn read_for_follower(
+        self: &Rc<Self>,
+        from: i64,
+        bytes_max: usize,
+        at_least_one: bool,
+    ) -> ReadOutcome {
+        let is_fenced = self.state.borrow().fence.is_some();
+        let before = if is_fenced { self.durable_offset() } else { self.end_offset() };
+        // A read from disk may go on in the tail, by when pending batches may have been taken back.
+        let is_in_memory = !self.state.borrow().is_in_file(from) || self.tails.find(from).is_some();
+        let before = if is_in_memory { before } else { self.durable_offset() };
+        let outcome = self.read_range(Ask { from, bytes_max, before, at_least_one });
+        if let ReadOutcome::Now(Ok(slices)) = &outcome
+            && slices.bytes > 0
+        {
+            let mut state = self.state.borrow_mut();
+            state.replicated_offset = state.replicated_offset.max(slices.next_offset);
+        }
+        outcome
+    }
+
+    /// All that is appended by now stays, as if [`Self::read_for_follower`] had returned it: others have it from an
+    /// earlier leader.
+    pub fn keep_appended(&self) {
+        let mut state = self.state.borrow_mut();
+        state.replicated_offset = state.end_offset;
+    }
+
+    fn read_range(self: &Rc<Self>, ask: Ask) -> ReadOutcome {
+        let Ask { from, bytes_max, before, at_least_one } = ask;
+        let (start, end) = (self.start_offset(), self.end_offset());
         if from < start || from > end {
             return ReadOutcome::Now(Err(Error::OutOfRange { offset: from, start, end }));
         }
-        let ask = Ask { from, bytes_max, before, at_least_one };
         let mut slices = Slices { first_offset: from, next_offset: from, ..Slices::default() };
         if from >= before || (bytes_max == 0 && !at_least_one) {
             return ReadOutcome::Now(Ok(slices));
         }
-        if let Some(chunk) = self.tails.find(from) {
-            self.gather(chunk, &ask, &mut slices);
+        if self.gather_recent(&ask, &mut slices) {
             return ReadOutcome::Now(Ok(slices));
         }
         if let Some(chunk) = self.find_window(from) {
@@ -104,9 +135,18 @@ impl Log {
             }
             match self.tails.find(slices.next_offset) {
                 Some(next) => chunk = next,
-                None => return,
+                None => return self.state.borrow().gather_unwritten(slices.next_offset, ask, slices),
             }
         }
+    }
+
+    /// Reads from what was written last, or is not written yet. False if `ask.from` is in neither.
+    fn gather_recent(&self, ask: &Ask, slices: &mut Slices) -> bool {
+        if !self.state.borrow().is_in_file(ask.from) {
+            self.state.borrow().gather_unwritten(ask.from, ask, slices);
+            return true;
+        }
+        self.tails.find(ask.from).map(|chunk| self.gather(chunk, ask, slices)).is_some()
     }
 
     /// A batch border in the chunk, not beyond the batch that holds `offset`.
@@ -127,10 +167,9 @@ impl Log {
         let _reading = self.ahead().begin_reading(ask.from);
         let reads_in_order = self.ahead().border(ask.from).is_some();
         let mut from = ask.from;
-        let swaps = self.state.borrow().swaps;
+        let swaps = self.swaps();
         while from < ask.before {
-            if let Some(chunk) = self.tails.find(from) {
-                self.gather(chunk, &Ask { from, ..ask }, &mut slices);
+            if self.gather_recent(&Ask { from, ..ask }, &mut slices) {
                 break;
             }
             let Some(place) = self.place_of(from)? else { break };
@@ -138,7 +177,7 @@ impl Log {
                 Ok(Some(chunk)) => {
                     let next = chunk.next_offset;
                     // Unless compaction has put others in the place of what it was read from.
-                    if self.state.borrow().swaps == swaps {
+                    if self.swaps() == swaps {
                         self.ahead().reached(&chunk);
                         self.cache.keep_window(&self.windows, chunk.clone());
                     }
@@ -266,10 +305,41 @@ impl Log {
 }
 
 impl State {
+    /// False if the batch that holds `offset`, or else the next one, can only be in a tail.
+    pub(super) fn is_in_file(&self, offset: i64) -> bool {
+        let Some(at) = self.segment_of(offset) else { return true };
+        let open = self.segments[at].open.as_ref();
+        // Offsets may be missing between two segments, and nothing follows a tail in a file.
+        let is_followed = self.segments.get(at + 1).is_some_and(|next| next.written_bytes() > 0);
+        is_followed || open.is_none_or(|open| offset < open.tail.written().end.offset)
+    }
+
+    /// Takes batches from the tails, unless the next one from `from` on is in a file.
+    fn gather_unwritten(&self, from: i64, ask: &Ask, slices: &mut Slices) {
+        let Some(first) = self.segment_of(from).filter(|_| !self.is_in_file(from)) else { return };
+        for open in self.segments[first..].iter().filter_map(|segment| segment.open.as_ref()) {
+            let batches = open.tail.batches_from(from);
+            slices.parts.reserve(batches.len().min(PARTS_RESERVED_MAX));
+            for batch in batches {
+                let is_forced = ask.at_least_one && slices.bytes == 0;
+                let fits = slices.bytes + batch.data.len() <= ask.bytes_max;
+                if batch.mark.end.offset > ask.before || !(fits || is_forced) {
+                    return;
+                }
+                if slices.bytes == 0 {
+                    slices.first_offset = batch.base_offset;
+                }
+                slices.bytes += batch.data.len();
+                slices.next_offset = batch.mark.end.offset;
+                slices.parts.push(batch.data.clone());
+            }
+        }
+    }
+
     fn place_at(&self, at: usize) -> SegmentPlace {
         SegmentPlace {
             base_offset: self.segments[at].base_offset,
-            bytes: self.segments[at].durable_bytes(),
+            bytes: self.segments[at].written_bytes(),
             next: self.segments.get(at + 1).map(|next| next.base_offset),
         }
     }
@@ -283,6 +353,7 @@ impl State {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SegmentPlace {
     pub(super) base_offset: i64,
+    /// Content of its file.
     pub(super) bytes: u32,
     pub(super) next: Option<i64>,
 }
@@ -399,6 +470,7 @@ fn bytes_to_border(position: u32, window_bytes: usize) -> usize {
     if left < window_bytes / 4 { left + window_bytes } else { left }
 }
 
+const PARTS_RESERVED_MAX: usize = 64;
 /// Read at once for one who catches up: a device is slow to begin and fast to go on.
 const WINDOW_BYTES_MIN: usize = 128 << 10;
 const WINDOW_BYTES_MAX: usize = 1 << 20;

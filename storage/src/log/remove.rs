@@ -7,23 +7,27 @@ use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 
+use super::activity::Activity;
 use super::{Log, State, is_time};
 use crate::Error;
 use crate::disk::{File, LocalFuture};
 use crate::format::{DELETED, Fate, SegmentFile, parse_segment_file_name};
 use crate::retention::{Due, Limits, due};
+use crate::segment::Padded;
 
 /// A segment that is no longer part of the log, and still has its name.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone)]
 pub(super) struct Doomed {
     pub(super) base_offset: i64,
     pub(super) since_ms: i64,
+    /// If it was not sealed.
+    pub(super) padded: Option<Padded>,
 }
 
 impl Doomed {
     /// An earlier run's.
     pub(super) fn long_since(base_offset: i64) -> Self {
-        Self { base_offset, since_ms: i64::MIN }
+        Self { base_offset, since_ms: i64::MIN, padded: None }
     }
 }
 
@@ -58,7 +62,7 @@ impl Log {
         Box::pin(async move {
             let times = log.times_of_files(&limits).await?;
             // A truncation invalidates the high watermark.
-            if log.state.borrow().is_truncating || log.end_offset() < end_offset {
+            if log.is_running(Activity::Truncate) || log.end_offset() < end_offset {
                 return Ok(Due { segments: 0, bytes: 0, start_offset: log.start_offset() });
             }
             let mut segments = log.segments();
@@ -103,7 +107,7 @@ impl Log {
     }
 
     /// Then nothing waits for a delay.
-    fn lacks_room(&self) -> bool {
+    pub(super) fn lacks_room(&self) -> bool {
         self.is_full.borrow().as_ref().is_some_and(|is_full| is_full.get())
     }
 
@@ -134,7 +138,7 @@ impl Log {
     /// Takes the names of files of segments that are no longer part of the log, oldest first.
     pub(super) async fn take_names(&self) -> Result<(), Error> {
         self.keep_a_segment_on_disk().await?;
-        let doomed: Vec<Doomed> = self.state.borrow().doomed.iter().take(SEGMENTS_AT_ONCE).copied().collect();
+        let doomed: Vec<Doomed> = self.state.borrow().doomed.iter().take(SEGMENTS_AT_ONCE).cloned().collect();
         let delay_ms = self.config().file_delete_delay_ms;
         for segment in &doomed {
             // Order: names of a folder last in the order in which they were changed. So a crash leaves no hole.

@@ -4,6 +4,7 @@
 use std::io;
 use std::rc::Rc;
 
+use super::activity::Activity;
 use super::{Log, State};
 use crate::Error;
 use crate::checkpoint::{parse_log_start, print_log_start, read_whole, write_atomically};
@@ -25,11 +26,11 @@ impl Log {
     }
 
     /// Makes the log start offset durable. If that fails, as on a full disk, [`Self::saved_start_offset`]
-    /// stays behind until a later upkeep succeeds.
+    /// stays behind until a later upkeep succeeds. Do not cancel it: that may fence the log.
     pub async fn save_start(self: &Rc<Self>) {
         self.save_start_later();
         let is_saved = || !self.state.borrow().wants_start_saved;
-        self.waiting.until(|| is_saved() || !self.state.borrow().is_in_upkeep).await;
+        self.waiting.until(|| is_saved() || !self.is_running(Activity::Upkeep)).await;
         if !is_saved() {
             self.upkeep().await;
         }
@@ -38,7 +39,7 @@ impl Log {
     pub(super) async fn write_start(&self) -> Result<(), Error> {
         let offset = self.start_offset();
         // Order: a start beyond the recovered end would be discarded, so the segments reach it first.
-        self.sync_written().await?;
+        self.sync_durable().await?;
         write_atomically(&*self.disk, &self.start_path(), print_log_start(offset)).await?;
         let mut state = self.state.borrow_mut();
         state.saved_start_offset = offset;

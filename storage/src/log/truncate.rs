@@ -4,13 +4,12 @@
 //! crash: so nothing in memory tells of what is gone. Before all that, whoever else knows of it is told: catalogues by a note
 //! (`recovery/truncation.rs`), and the commit log.
 
-use std::cell::Cell;
 use std::cmp::Reverse;
 use std::future::Future;
 use std::io;
 use std::rc::Rc;
 
-use super::compact::Gate;
+use super::activity::{Activity, Running};
 use super::read::Checked;
 use super::{Log, State};
 use crate::Error;
@@ -41,12 +40,12 @@ impl Log {
             if offset < log.start_offset() {
                 return log.restart_at(offset).await;
             }
-            let turn = log.begin_truncating(offset).await?;
+            let _running = log.begin_truncating(offset).await?;
             if offset < log.end_offset() {
                 let border = log.border(offset).await?;
                 log.disown(border.offset).await?;
                 log.disown_start(border.offset).await?;
-                turn.cut(log.cut_files(&border)).await?;
+                log.cut(log.cut_files(&border)).await?;
             }
             log.cut_epochs().await
         })
@@ -61,11 +60,11 @@ impl Log {
                 let (start, end) = (log.start_offset(), log.end_offset());
                 return Err(Error::OutOfRange { offset, start, end });
             }
-            let turn = log.begin_truncating(i64::MIN).await?;
+            let _running = log.begin_truncating(i64::MIN).await?;
             let first = log.first_file(offset).await?;
             log.disown(first.min(offset)).await?;
             log.disown_start(offset).await?;
-            turn.cut(log.replace_files(first, offset)).await?;
+            log.cut(log.replace_files(first, offset)).await?;
             log.state.borrow_mut().start_is_saved();
             log.state.borrow_mut().epochs.clear();
             log.cut_epochs().await
@@ -74,19 +73,29 @@ impl Log {
 
     /// Ends what is under way, and makes everything durable in the log's own files. Who waits for something appended beyond
     /// `offset` hears that it goes.
-    async fn begin_truncating(self: &Rc<Self>, offset: i64) -> Result<Truncating<'_>, Error> {
-        self.waiting.until(|| !self.state.borrow().is_truncating).await;
-        if self.state.borrow().is_ending {
-            return Err(Error::Fenced("the log is being closed".to_owned()));
+    async fn begin_truncating(&self, offset: i64) -> Result<Running<'_>, Error> {
+        let fail_waiters =
+            || self.waiting.fail(offset, false, &Error::Fenced("the log is cut back".to_owned()));
+        // Order: a flush in flight must not acknowledge what is about to go.
+        if self.state.borrow().activities.allows(Activity::Truncate) {
+            fail_waiters();
         }
-        let turn = Truncating::begin(self);
-        self.waiting.fail(offset, false, &Error::Fenced("the log is cut back".to_owned()));
-        let is_idle = |state: &State| !state.is_flushing && !state.is_in_upkeep && !state.is_compacting;
-        self.waiting.until(|| is_idle(&self.state.borrow())).await;
-        self.flush().await;
-        self.clear_remains().await?;
-        self.sync_written().await?;
-        self.fenced().map_or(Ok(turn), Err)
+        let running = self.begin(Activity::Truncate).await?;
+        fail_waiters();
+        self.flush_to_segments().await?;
+        self.sync_durable().await?;
+        self.fenced().map_or(Ok(running), Err)
+    }
+
+    /// Changes the files, and reads them again. If that fails, the next opening goes on from there.
+    async fn cut(&self, cutting: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
+        let _opening = self.begin(Activity::Open).await?;
+        let mut swapping = self.begin(Activity::Swap).await?;
+        let cutting = async {
+            cutting.await?;
+            self.read_again().await
+        };
+        swapping.critical(cutting).await.inspect_err(|error| self.fence(error))
     }
 
     /// Where the first batch begins that has an offset from `offset` on, or the segment ends in which it would be.
@@ -113,7 +122,7 @@ impl Log {
         let truncation = Truncation { offset, end_offset: self.end_offset() };
         truncation::note(&*self.disk, &self.dir.folder(), truncation).await?;
         self.disown_compacted(offset).await?;
-        self.recall(offset).await
+        self.revoke(offset).await
     }
 
     async fn cut_files(&self, border: &Border) -> Result<(), Error> {
@@ -228,50 +237,13 @@ impl State {
         self.start_offset = read.start_offset;
         self.end_offset = read.end_offset;
         self.durable_offset = read.durable_offset;
+        self.replicated_offset = 0;
+        self.last_write_offset = read.last_write_offset;
         self.epochs_changed = true;
         self.undo.clear();
         self.doomed = read.doomed;
         self.readers = read.readers;
         self.stray_snapshot = None;
-    }
-}
-
-/// The one truncation that runs.
-struct Truncating<'a> {
-    log: &'a Log,
-    /// Files are not what the log says they are.
-    is_cutting: Cell<bool>,
-}
-
-impl<'a> Truncating<'a> {
-    fn begin(log: &'a Log) -> Self {
-        log.state.borrow_mut().is_truncating = true;
-        log.waiting.wake_idle();
-        Self { log, is_cutting: Cell::new(false) }
-    }
-
-    /// Changes the files, and reads them again. If that fails, the next opening goes on from there.
-    async fn cut(&self, cutting: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
-        let _preparing = self.log.take_turn().await;
-        let _gate = Gate::close(self.log);
-        self.is_cutting.set(true);
-        let cut = match cutting.await {
-            Ok(()) => self.log.read_again().await,
-            failed => failed,
-        };
-        cut.inspect_err(|error| self.log.fence(error))?;
-        self.is_cutting.set(false);
-        Ok(())
-    }
-}
-
-impl Drop for Truncating<'_> {
-    fn drop(&mut self) {
-        self.log.state.borrow_mut().is_truncating = false;
-        if self.is_cutting.get() {
-            self.log.fence(&Error::Fenced("a truncation was abandoned".to_owned()));
-        }
-        self.log.waiting.wake_idle();
     }
 }
 

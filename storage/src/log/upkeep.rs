@@ -4,14 +4,15 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use super::{Durability, Log, LogConfig, State};
+use super::activity::Activity;
+use super::{Log, LogConfig, State};
 use crate::Error;
 use crate::checkpoint::{print_epochs, write_atomically};
-use crate::disk::LocalFuture;
+use crate::disk::{BLOCK_BYTES, LocalFuture};
 use crate::format::{ABORTED_INDEX_ENTRY_BYTES, LEADER_EPOCHS, SegmentFile};
 use crate::recovery::scan::complete_indexes;
 use crate::segment::aborted_index::AbortedIndex;
-use crate::segment::writer::Place;
+use crate::segment::tail::Place;
 use crate::segment::{Indexes, OnDisk, Open, ROOM_BYTES_MAX, ROOM_BYTES_MIN, Segment, room_max};
 
 /// One piece of work.
@@ -27,6 +28,8 @@ pub(super) enum Job {
     SaveIndexes(i64),
     /// Of segments that are no longer part of the log.
     TakeNames,
+    /// Of a segment below the log's start, which can leave the log afterwards.
+    WriteLastTail,
     Sync,
 }
 
@@ -40,7 +43,7 @@ impl Job {
             | Self::SaveAborted(base_offset)
             | Self::Seal(base_offset)
             | Self::SaveIndexes(base_offset) => Some(base_offset),
-            Self::SaveStart | Self::SaveEpochs | Self::TakeNames | Self::Sync => None,
+            Self::SaveStart | Self::SaveEpochs | Self::TakeNames | Self::WriteLastTail | Self::Sync => None,
         }
     }
 }
@@ -49,14 +52,14 @@ impl Log {
     /// Whether there is work for [`Self::upkeep`]. Cheap: ask after each flush.
     pub fn wants_upkeep(&self) -> bool {
         let state = self.state.borrow();
-        !state.is_in_upkeep && state.next_job(&self.config()).is_some()
+        state.activities.allows(Activity::Upkeep) && state.next_job(&self.config()).is_some()
     }
 
     /// Does the work that can wait. At most one runs; a second returns at once. Spawn it in the background class.
     pub fn upkeep(self: &Rc<Self>) -> LocalFuture<'static, ()> {
         let log = Rc::clone(self);
         Box::pin(async move {
-            if !log.state.borrow().is_in_upkeep {
+            if let Some(_running) = log.try_begin(Activity::Upkeep) {
                 log.do_all_jobs().await;
             }
         })
@@ -65,20 +68,15 @@ impl Log {
     /// Creates the log's directory and its `partition.metadata` ahead of the first append, which otherwise does so.
     /// It counts as upkeep, so closing, truncating and deleting wait for it.
     pub async fn create_directory(&self) -> Result<(), Error> {
-        self.waiting.until(|| !self.state.borrow().is_in_upkeep).await;
-        let is_wanted = |state: &State| {
-            !state.has_folder && state.fence.is_none() && !state.is_ending && !state.is_truncating
-        };
-        if !is_wanted(&self.state.borrow()) {
+        let Ok(_upkeep) = self.begin(Activity::Upkeep).await else { return Ok(()) };
+        if self.fenced().is_some() {
             return Ok(());
         }
-        let _upkeep = Turn::begin(self);
-        let _files = self.take_turn().await;
+        let _files = self.begin(Activity::Open).await?;
         self.create_folder(&self.dir.folder()).await
     }
 
     async fn do_all_jobs(&self) {
-        let _turn = Turn::begin(self);
         loop {
             let job = self.state.borrow().next_job(&self.config());
             let Some(job) = job else { return };
@@ -93,7 +91,7 @@ impl Log {
                 None => state.is_over(job),
                 // Nothing is lost, only late.
                 Some(error) if !error.passes() => state.put_off(job, error),
-                Some(_) if job == Job::TakeNames => state.removal_refused = true,
+                Some(_) if matches!(job, Job::TakeNames | Job::WriteLastTail) => state.removal_refused = true,
                 Some(_) => state.upkeep_refused = true,
             }
         }
@@ -110,13 +108,16 @@ impl Log {
             Job::Seal(base_offset) => self.seal(base_offset).await,
             Job::SaveIndexes(base_offset) => self.save_indexes(base_offset).await,
             Job::TakeNames => self.take_names().await,
-            Job::Sync => self.sync_written().await,
+            Job::WriteLastTail => self.write_below(self.start_offset()).await,
+            Job::Sync => self.sync_durable().await,
         }
     }
 
     /// Takes room for what comes: an append then finds its blocks, on a disk that is full by then, too.
     async fn make_room(&self, base_offset: i64) -> Result<(), Error> {
         let file = self.open_file(base_offset).await?;
+        // Order: not after the next segment's creation has trimmed this one.
+        let _opening = self.begin(Activity::Open).await?;
         let Some(wanted) = self.state.borrow_mut().plan_room(base_offset, &self.config()) else {
             return Ok(());
         };
@@ -126,9 +127,7 @@ impl Log {
             self.refuse_room(base_offset);
             return Ok(());
         }
-        if let Some(open) =
-            self.state.borrow_mut().segment_mut(base_offset).and_then(|segment| segment.open.as_mut())
-        {
+        if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
             open.room.reserved = wanted.end;
             open.room.step = (2 * bytes).clamp(ROOM_BYTES_MIN, ROOM_BYTES_MAX);
         }
@@ -136,9 +135,7 @@ impl Log {
     }
 
     fn refuse_room(&self, base_offset: i64) {
-        if let Some(open) =
-            self.state.borrow_mut().segment_mut(base_offset).and_then(|segment| segment.open.as_mut())
-        {
+        if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
             open.room.is_refused = true;
         }
     }
@@ -164,9 +161,7 @@ impl Log {
         };
         let Some(snapshot) = snapshot else { return Ok(()) };
         write_atomically(&*self.disk, &self.path(base_offset, SegmentFile::Snapshot), snapshot).await?;
-        if let Some(open) =
-            self.state.borrow_mut().segment_mut(base_offset).and_then(|segment| segment.open.as_mut())
-        {
+        if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
             open.snapshot = None;
         }
         Ok(())
@@ -188,7 +183,7 @@ impl Log {
             made => Some(made?),
         };
         let mut state = self.state.borrow_mut();
-        let open = state.segment_mut(base_offset).and_then(|segment| segment.open.as_mut());
+        let open = state.open_mut(base_offset);
         let Some(open) = open else { return Ok(()) };
         open.gap = None;
         if let Some(made) = made {
@@ -210,9 +205,7 @@ impl Log {
         let Some(saved) = saved else { return Ok(()) };
         write_atomically(&*self.disk, &self.path(base_offset, SegmentFile::AbortedIndex), saved.encode())
             .await?;
-        if let Some(open) =
-            self.state.borrow_mut().segment_mut(base_offset).and_then(|segment| segment.open.as_mut())
-        {
+        if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
             open.aborted_saved = saved.entries().len();
         }
         Ok(())
@@ -220,6 +213,7 @@ impl Log {
 
     /// A segment that takes no more is cut to its content and gets its index files.
     pub(super) async fn seal(&self, base_offset: i64) -> Result<(), Error> {
+        self.write_durable().await?;
         let file = self.open_file(base_offset).await?;
         self.fill_indexes(base_offset).await?;
         let Some(bytes) = self.state.borrow().segment(base_offset).map(|segment| segment.bytes) else {
@@ -252,9 +246,7 @@ impl Log {
             return Ok(());
         };
         self.write_indexes(base_offset, end.offset).await?;
-        if let Some(open) =
-            self.state.borrow_mut().segment_mut(base_offset).and_then(|segment| segment.open.as_mut())
-        {
+        if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
             open.indexed_bytes = end.position;
         }
         Ok(())
@@ -280,20 +272,25 @@ impl Log {
 
 impl State {
     fn next_job(&self, config: &LogConfig) -> Option<Job> {
-        if self.fence.is_some() || self.is_ending || self.is_truncating {
+        if self.fence.is_some() || self.activities.has_any(&[Activity::Truncate, Activity::End]) {
             return None;
         }
         let takes_room = if self.upkeep_refused { None } else { self.next_job_that_takes_room(config) };
-        let has_doomed = !self.doomed.is_empty() && !self.removal_refused;
-        takes_room.or_else(|| has_doomed.then_some(Job::TakeNames).filter(|job| !self.is_put_off(*job)))
+        takes_room
+            .or_else(|| self.next_removal().filter(|job| !self.removal_refused && !self.is_put_off(*job)))
+    }
+
+    fn next_removal(&self) -> Option<Job> {
+        if !self.doomed.is_empty() {
+            return Some(Job::TakeNames);
+        }
+        let is_below_start = self.segments.get(1).is_some_and(|next| next.base_offset <= self.start_offset);
+        let has_tail = self.segments[0].open.as_ref().is_some_and(|open| open.unwritten_bytes() > 0);
+        (is_below_start && has_tail).then_some(Job::WriteLastTail)
     }
 
     fn next_job_that_takes_room(&self, config: &LogConfig) -> Option<Job> {
         let active = self.active();
-        let unsynced_bytes_max = match config.durability {
-            Durability::Written => UNSYNCED_BYTES_MAX,
-            Durability::Synced => UNFLUSHED_BYTES_MAX,
-        };
         let is_due = |job: &Job| !self.is_put_off(*job);
         let job = |job: Job, is_wanted: bool| Some(job).filter(|_| is_wanted).filter(is_due);
         let first = |job: fn(i64) -> Job, is_wanted: &dyn Fn(&Segment) -> bool| {
@@ -303,7 +300,7 @@ impl State {
         let is_rolled = |segment: &Segment| segment.base_offset != active.base_offset && segment.is_settled();
         job(Job::MakeRoom(active.base_offset), active.wants_room(config))
             .or_else(|| job(Job::SaveStart, self.wants_start_saved))
-            .or_else(|| job(Job::Sync, self.unsynced_bytes() >= unsynced_bytes_max))
+            .or_else(|| job(Job::Sync, self.unsynced_bytes() >= UNSYNCED_BYTES_MAX))
             .or_else(|| job(Job::SaveEpochs, self.epochs_changed && self.is_on_disk()))
             .or_else(|| first(Job::SaveAborted, &|segment| self.wants_aborted_saved(segment)))
             .or_else(|| first(Job::SaveSnapshot, &|segment| self.wants_snapshot(segment)))
@@ -332,20 +329,19 @@ impl State {
                 .all(|it| it.base_offset >= segment.base_offset || it.aborted_unsaved() == 0)
     }
 
-    fn unsynced_bytes(&self) -> u64 {
-        let unsynced = |segment: &Segment| {
-            let open = segment.open.as_ref();
-            open.map_or(0, |open| u64::from(open.durable.end.position - open.synced.end.position))
-        };
-        self.open_segments().map(unsynced).sum()
+    fn unsynced_bytes(&self) -> usize {
+        self.open_segments().filter_map(|segment| segment.open.as_deref()).map(Open::unsynced_bytes).sum()
     }
 
     /// The blocks to take next.
     fn plan_room(&mut self, base_offset: i64, config: &LogConfig) -> Option<Range<u64>> {
-        let open = self.segment_mut(base_offset)?.open.as_mut()?;
-        let start = open.room.reserved.max(open.tail.dirty_range().end);
+        let open = Some(self.active_mut()).filter(|it| it.base_offset == base_offset)?.open.as_mut()?;
+        // From the end of the file, so that the tail has its space too.
+        let written = u64::from(open.tail.written().end.position).next_multiple_of(BLOCK_BYTES as u64);
+        let start = open.room.reserved.max(written);
         let step = open.room.step.max(ROOM_BYTES_MIN);
-        let end = (start + step).min(room_max(config));
+        let content = u64::from(open.tail.end().end.position).next_multiple_of(BLOCK_BYTES as u64);
+        let end = (start.max(content) + step).min(room_max(config));
         if start >= end {
             // As much as there may be; not asked again.
             open.room.reserved = open.room.reserved.max(room_max(config));
@@ -403,29 +399,7 @@ impl Indexes {
     }
 }
 
-/// The one upkeep that runs, or what must not run beside it.
-pub(super) struct Turn<'a> {
-    log: &'a Log,
-}
-
-impl<'a> Turn<'a> {
-    pub(super) fn begin(log: &'a Log) -> Self {
-        log.state.borrow_mut().is_in_upkeep = true;
-        Self { log }
-    }
-}
-
-impl Drop for Turn<'_> {
-    fn drop(&mut self) {
-        self.log.state.borrow_mut().is_in_upkeep = false;
-        self.log.waiting.wake_idle();
-    }
-}
-
-/// With [`Durability::Written`], what may pile up before a flush comes unasked.
-const UNSYNCED_BYTES_MAX: u64 = 8 << 20;
-/// What a commit log alone would bring back after a power cut, before a flush of the log's own file comes unasked. With a quarter
-/// of it these flushes fill the device at 60 MB/s over 100 logs; with four times as much latency got no less.
-const UNFLUSHED_BYTES_MAX: u64 = 256 << 10;
+/// With [`Durability::Written`](super::Durability), what may pile up before an fsync.
+const UNSYNCED_BYTES_MAX: usize = 8 << 20;
 /// Content without index files, and at least an eighth of it all: what is read again after a crash.
 const UNINDEXED_BYTES_MAX: u32 = 4 << 20;

@@ -12,7 +12,7 @@ use crate::facts::Facts;
 use crate::format::{Damage, number};
 use crate::segment::aborted_index::AbortedIndex;
 use crate::segment::reader::{Step, Walk};
-use crate::segment::writer::Place;
+use crate::segment::tail::Place;
 use crate::segment::{Indexes, Latest};
 
 /// From where a scan goes, and what is known of what lies before.

@@ -16,7 +16,7 @@ use crate::disk::{BLOCK_BYTES, Class, File, Mode, Sync};
 use crate::format::{Damage, SEGMENT_BYTES_MAX, SegmentFile};
 use crate::log::{read_aborted, read_indexes};
 use crate::segment::reader::SCAN_BYTES;
-use crate::segment::writer::{FLIGHT_BYTES_MAX, Place, Tail};
+use crate::segment::tail::{Place, WRITE_BYTES_MAX};
 use crate::segment::{Indexes, Latest, Mark, OnDisk, Segment};
 
 /// A segment's file as it was found.
@@ -155,9 +155,7 @@ impl Recovery<'_> {
         segment.bytes = scanned.end.position;
         segment.latest = scanned.latest;
         let open = segment.open.as_mut().expect("a fresh one is open");
-        open.tail = Tail::new(found.base_offset, scanned.end);
-        open.durable = Mark { end: scanned.end, latest: scanned.latest };
-        open.synced = open.durable;
+        open.continue_at(found.base_offset, Mark { end: scanned.end, latest: scanned.latest });
         open.indexes = scanned.indexes;
         open.first_timestamp = first_timestamp;
         open.on_disk = OnDisk::Ready(file);
@@ -332,7 +330,7 @@ impl Recovery<'_> {
     ) -> Result<(), Error> {
         let failed = |error| Error::io(path, error);
         let flushed = self.last_described(found).map_or(0, |last| last.bytes);
-        let mut from = flushed.max(end.saturating_sub(FLIGHT_BYTES_MAX as u32));
+        let mut from = flushed.max(end.saturating_sub(WRITE_BYTES_MAX as u32));
         from -= from % BLOCK_BYTES as u32;
         while from < end {
             let bytes = ((end - from) as usize).min(SCAN_BYTES);

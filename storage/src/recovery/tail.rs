@@ -11,7 +11,7 @@ use crate::config::{Durability, LogConfig};
 use crate::disk::{BLOCK_BYTES, Class, File};
 use crate::facts::Facts;
 use crate::segment::reader::{SCAN_BYTES, Step, Walk};
-use crate::segment::writer::{FLIGHT_BYTES_MAX, Place};
+use crate::segment::tail::{Place, WRITE_BYTES_MAX};
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Verdict {
@@ -130,7 +130,7 @@ impl Bad {
         let claimed_end = self.claimed_end();
         // What lies within it may be batches that were sent as a record's value.
         let mut from = claimed_end.filter(|end| *end < self.len).unwrap_or(next_block);
-        let mut limit = (self.position() + FLIGHT_BYTES_MAX as u64).max(from.next_multiple_of(BLOCK));
+        let mut limit = (self.position() + WRITE_BYTES_MAX as u64).max(from.next_multiple_of(BLOCK));
         let first = next_batch(&**file, from, self.end.offset, self.len).await?;
         if first.is_none_or(|first| Some(first) != claimed_end)
             && let Some(next) = next_batch(&**file, self.position() + 1, self.end.offset, self.len).await?
@@ -158,7 +158,7 @@ impl Bad {
                 behind.last_offset = Some(batch.last_offset);
                 from = position + u64::from(batch.bytes);
                 // One that is larger than a flight may have been with small ones that share its blocks.
-                if batch.bytes as usize + BLOCK_BYTES > FLIGHT_BYTES_MAX {
+                if batch.bytes as usize + BLOCK_BYTES > WRITE_BYTES_MAX {
                     limit = limit.max(from.next_multiple_of(BLOCK));
                 }
             }

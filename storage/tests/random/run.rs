@@ -12,7 +12,7 @@ use protocol::records::batch::{BatchHeader, BatchView};
 use storage::Error;
 use storage::cache::TailCache;
 use storage::catalogue::Entry;
-use storage::commit_log::{CommitLog, Left, parse_file_name};
+use storage::commit_log::{CommitLog, Left, Limits as CommitLimits, parse_file_name};
 use storage::disk::Disk;
 use storage::disk::memory::{ENOSPC, Fault, Operation, Random};
 use storage::log::{AppendError, Durability, Log, LogConfig, Offsets, ReadOutcome, Slices, Stamp};
@@ -96,7 +96,12 @@ impl Run {
         }
         self.commit_logs += 1;
         let disk: Rc<dyn Disk> = Rc::new(self.world.disk.clone());
-        let commit_log = CommitLog::new(disk, 0, self.commit_logs, 99, 2 * self.commit_log_bytes);
+        let limits = CommitLimits {
+            file_bytes: 2 * self.commit_log_bytes,
+            unwritten_bytes: [10_000, 1 << 20][self.random.below(2) as usize],
+            segment_write_bytes: [2000, 20_000, 1 << 20][self.random.below(3) as usize],
+        };
+        let commit_log = CommitLog::with_limits(disk, 0, self.commit_logs, 99, limits);
         self.log.commit_with(Rc::clone(&commit_log));
         let preparing = commit_log.prepare();
         self.world.executor.spawn(async move {
@@ -279,6 +284,9 @@ impl Run {
     }
 
     fn settle(&mut self) {
+        if let Some(commit_log) = self.commit_log.as_ref().filter(|_| self.random.one_in(3)) {
+            commit_log.tick();
+        }
         loop {
             self.world.executor.run();
             self.collect();

@@ -59,6 +59,7 @@ impl Fault {
 pub struct Counters {
     operations: std::collections::BTreeMap<Operation, u64>,
     pub durable_writes: u64,
+    pub page_cache_writes: u64,
     pub bytes_read: u64,
     pub bytes_written: u64,
 }

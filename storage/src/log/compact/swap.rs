@@ -11,8 +11,8 @@ use crate::Error;
 use crate::checkpoint::{CompactedSegment, parse_compacted, print_compacted, read_whole, write_atomically};
 use crate::compaction::Source;
 use crate::format::{CLEANED, COMPACTED, COMPACTED_BYTES_MAX, SWAP, SegmentFile};
+use crate::log::activity::Activity;
 use crate::log::remove::Aside;
-use crate::log::upkeep::Turn;
 use crate::log::{Log, State};
 use crate::segment::{Latest, Segment};
 
@@ -26,12 +26,12 @@ impl Log {
         latest: Latest,
         now_ms: i64,
     ) -> Result<(), Error> {
-        let is_free = || !self.state.borrow().is_in_upkeep || self.may_compact().is_err();
+        let is_free = || !self.is_running(Activity::Upkeep) || self.may_compact().is_err();
         self.waiting.until(is_free).await;
         self.may_compact()?;
-        let _turn = Turn::begin(self);
-        self.state.borrow_mut().begin_replacing(group)?;
-        let replacing = Replacing { log: self };
+        let _upkeep = self.begin(Activity::Upkeep).await?;
+        let replacing = self.begin(Activity::Replace).await?;
+        self.state.borrow().check_present(group)?;
         let new = Segment::sealed(group[0].base_offset, bytes, latest);
         let lines = self.journal_with(group, &new).await?;
         if let Err(error) = self.write_journal(&lines).await {
@@ -54,7 +54,7 @@ impl Log {
     /// Names first, then what readers see.
     async fn swap(&self, group: &[Source], new: Segment, now_ms: i64) -> Result<(), Error> {
         let base_offset = group[0].base_offset;
-        let _gate = Gate::close(self);
+        let _swapping = self.begin(Activity::Swap).await?;
         self.rename_all(base_offset, CLEANED, SWAP).await?;
         for old in &group[1..] {
             self.take_names_of(old.base_offset).await?;
@@ -131,13 +131,12 @@ impl Log {
 }
 
 impl State {
-    /// From now on none of these leaves the log on its own. Fails if one has.
-    fn begin_replacing(&mut self, group: &[Source]) -> Result<(), Error> {
+    /// Fails if one of these has left the log.
+    fn check_present(&self, group: &[Source]) -> Result<(), Error> {
         if let Some(gone) = group.iter().find(|source| self.segment(source.base_offset).is_none()) {
             let (start, end) = (self.start_offset, self.end_offset);
             return Err(Error::OutOfRange { offset: gone.base_offset, start, end });
         }
-        self.is_replacing = true;
         Ok(())
     }
 
@@ -156,41 +155,5 @@ impl State {
         }
         self.segments.splice(from..to, [new]);
         self.first_open -= group.len() - 1;
-    }
-}
-
-/// While it is there, no segment leaves the log.
-struct Replacing<'a> {
-    log: &'a Log,
-}
-
-impl Drop for Replacing<'_> {
-    fn drop(&mut self) {
-        self.log.state.borrow_mut().is_replacing = false;
-    }
-}
-
-/// While it is closed, nobody opens a sealed segment; who did before notices.
-pub(in crate::log) struct Gate<'a> {
-    log: &'a Log,
-}
-
-impl<'a> Gate<'a> {
-    pub(in crate::log) fn close(log: &'a Log) -> Self {
-        let mut state = log.state.borrow_mut();
-        state.is_swapping = true;
-        state.swaps += 1;
-        Self { log }
-    }
-}
-
-impl Drop for Gate<'_> {
-    fn drop(&mut self) {
-        {
-            let mut state = self.log.state.borrow_mut();
-            state.is_swapping = false;
-            state.swaps += 1;
-        }
-        self.log.waiting.wake_idle();
     }
 }

@@ -1,0 +1,70 @@
+//! Hands a partition's appends to its core's group commit, and acts on their completion.
+
+use std::rc::Rc;
+
+use reactor::host;
+use storage::disk::Class;
+use storage::group_commit::{FlushObserver, GroupCommit};
+use storage::log::{Flushed, Log};
+
+use super::Partition;
+use super::home::Home;
+
+impl Partition {
+    /// Sees to it that everything appended becomes durable.
+    pub(super) fn flush(self: &Rc<Self>, log: &Rc<Log>) {
+        self.home().group_commit().schedule(log, self.clone());
+    }
+}
+
+impl FlushObserver for Partition {
+    fn flush_began(&self) {
+        self.flush_began_ns.set(host().now_ns());
+    }
+
+    fn flush_ended(self: Rc<Self>, log: &Rc<Log>, flushed: Flushed) {
+        let home = self.home();
+        home.metrics.flushed(flushed, host().now_ns() - self.flush_began_ns.get());
+        self.advance();
+        home.commit_log_upkeep();
+        self.upkeep(log);
+    }
+}
+
+impl Home {
+    /// Its task starts with the first append.
+    fn group_commit(&self) -> &GroupCommit {
+        self.group_commit.get_or_init(|| {
+            let group_commit = Rc::<GroupCommit>::default();
+            host().spawn(Class::Append, group_commit.run());
+            group_commit
+        })
+    }
+
+    /// Twice a second: writes old tails, and retries what failed for lack of space.
+    pub(crate) fn tick_writes(self: &Rc<Self>) {
+        if let Some(group_commit) = self.group_commit.get() {
+            group_commit.tick();
+        }
+        if let Some(commit_log) = &*self.commit_log.borrow() {
+            commit_log.tick();
+        }
+        self.commit_log_upkeep();
+    }
+
+    fn commit_log_upkeep(self: &Rc<Self>) {
+        let commit_log = self.commit_log.borrow();
+        let Some(commit_log) = commit_log.as_ref().filter(|it| it.wants_upkeep()) else { return };
+        let (home, upkeep) = (self.clone(), commit_log.upkeep());
+        let reporting = async move {
+            if let Err(error) = upkeep.await
+                && home.commit_log_lines.admit(host().now_ns()).is_some()
+            {
+                let directory = home.place.path.display();
+                tracing::warn!(%directory, %error, "failed to make space in the commit log; logs may have to fsync one by one");
+            }
+        };
+        // Its I/O has a low priority. The task has not: appends depend on it keeping up.
+        host().spawn(Class::Append, Box::pin(reporting));
+    }
+}

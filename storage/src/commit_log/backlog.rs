@@ -1,0 +1,108 @@
+//! Which tail is written to its segment next: a full one first, then the oldest. Decides, and does no I/O.
+
+use std::collections::BTreeMap;
+use std::rc::{Rc, Weak};
+
+use super::{Limits, Member, Membership};
+
+/// Tails written at each tick because of their age alone. Segment files of a few logs follow their acknowledgements
+/// within two ticks, and many logs cost no more writes than this.
+const AGED_PER_TICK: usize = 32;
+
+/// What a log holds in memory for its segments.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct TailSize {
+    /// Durable in the commit log alone.
+    pub(crate) unwritten_bytes: usize,
+    pub(crate) memory_bytes: usize,
+    pub(crate) is_being_written: bool,
+}
+
+/// A log's place in the backlog.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Entry {
+    key: Option<Key>,
+    memory_bytes: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    can_grow: bool,
+    /// Rises with the time at which a tail began.
+    ticket: u64,
+}
+
+pub(super) struct Backlog {
+    limits: Limits,
+    queue: BTreeMap<Key, Weak<dyn Member>>,
+    memory_bytes: usize,
+    next_ticket: u64,
+    /// `next_ticket` at the last two ticks, the earlier one first.
+    ticks: [u64; 2],
+    aged_left: usize,
+    /// A write failed: no more before the next tick.
+    pub(super) is_paused: bool,
+    pub(super) is_running: bool,
+}
+
+impl Backlog {
+    pub(super) fn new(limits: Limits) -> Self {
+        Self {
+            limits,
+            queue: BTreeMap::new(),
+            memory_bytes: 0,
+            next_ticket: 0,
+            ticks: [0; 2],
+            aged_left: 0,
+            is_paused: false,
+            is_running: false,
+        }
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    pub(super) fn is_over_budget(&self) -> bool {
+        self.memory_bytes >= self.limits.unwritten_bytes
+    }
+
+    pub(super) fn track(&mut self, membership: &Membership, size: TailSize, was_written: bool) {
+        let before = membership.backlog.get();
+        self.memory_bytes = self.memory_bytes + size.memory_bytes - before.memory_bytes;
+        // Whoever writes it reports again afterwards.
+        let key = (size.unwritten_bytes > 0 && !size.is_being_written).then(|| {
+            let ticket = before.key.filter(|_| !was_written).map_or(self.next_ticket, |key| key.ticket);
+            self.next_ticket = self.next_ticket.max(ticket + 1);
+            // A little early, so that what arrives until the write begins still fits in its buffer.
+            Key { can_grow: size.unwritten_bytes < self.limits.segment_write_bytes / 8 * 7, ticket }
+        });
+        if key != before.key {
+            before.key.map(|key| self.queue.remove(&key));
+            key.map(|key| self.queue.insert(key, Weak::clone(&membership.member)));
+        }
+        membership.backlog.set(Entry { key, memory_bytes: size.memory_bytes });
+    }
+
+    pub(super) fn tick(&mut self) {
+        self.ticks = [self.ticks[1], self.next_ticket];
+        self.aged_left = AGED_PER_TICK;
+        self.is_paused = false;
+    }
+
+    pub(super) fn has_due(&self) -> bool {
+        let Some((first, _)) = self.queue.first_key_value().filter(|_| !self.is_paused) else { return false };
+        // The last quarter of the budget is for what arrives while writes are in flight.
+        let is_short = self.memory_bytes > self.limits.unwritten_bytes / 4 * 3;
+        !first.can_grow || is_short || (self.aged_left > 0 && first.ticket < self.ticks[0])
+    }
+
+    pub(super) fn take_due(&mut self) -> Option<Rc<dyn Member>> {
+        let (_, member) = self.has_due().then(|| self.queue.pop_first()).flatten()?;
+        let member = member.upgrade().expect("a log leaves the backlog when it is dropped");
+        let entry = &member.membership().backlog;
+        entry.set(Entry { key: None, ..entry.get() });
+        self.aged_left = self.aged_left.saturating_sub(1);
+        Some(member)
+    }
+}

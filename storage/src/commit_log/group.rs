@@ -1,0 +1,293 @@
+//! The format of a commit log: a head, then regions of equal size; in a region groups, each written at once; in a
+//! group one frame per log.
+//!
+//! ```text
+//! head   magic 8, version 4, checksum 4 (of all that follows), salt 8, bytes of a region 8, first live generation 8,
+//!        padding to a whole block
+//! group  magic 8, version 4, checksum 4 (of the salt and all that follows, without padding), generation 8,
+//!        sequence 4, bytes of all frames 4, frames, padding to a whole block
+//! frame  topic id 16, partition 4, bytes 4, follows 8 (the log's end before them), whole batches as in the log
+//! ```
+//! All numbers are little-endian. The salt is a random number that no client knows, so nothing that one sends can
+//! pass for a group. Each use of a region has the next generation, and each group the next sequence. Behind the
+//! last group of a region are zeros, or groups of a generation that is no longer live.
+//!
+//! In version 1 the head ends with the salt, there are two regions, and sequences begin at 0 in each.
+
+use bytes::Bytes;
+use protocol::crc32c::crc32c;
+use protocol::ids::Uuid;
+use protocol::records::old::entries;
+
+use crate::buffer::Buffer;
+use crate::disk::{BLOCK_BYTES, Disk};
+use crate::format::{COMMIT_LOG_MAGIC, COMMIT_LOG_VERSION, number};
+
+pub(super) const GROUP_BYTES_MAX: usize = 1 << 20;
+const GROUP_HEAD_BYTES: usize = 32;
+const FRAME_HEAD_BYTES: usize = 32;
+const FILE_HEAD_BYTES: usize = 40;
+const FILE_HEAD_V1_BYTES: usize = 24;
+
+/// Batches of one log that were appended together.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Frame {
+    pub topic_id: Uuid,
+    pub partition: i32,
+    /// The log's end before them. What earlier frames have behind it was taken back.
+    pub follows: i64,
+    /// None: only to say that.
+    pub bytes: Bytes,
+}
+
+impl Frame {
+    /// Keeps the batches that begin before `end_offset`.
+    fn cut_at(&mut self, end_offset: i64) {
+        let mut bytes = 0;
+        // What is no batch stays, for somebody to say so.
+        let goes_from_there = entries(&self.bytes).map_while(Result::ok).any(|entry| {
+            let goes = entry.batch().base_offset() >= end_offset;
+            bytes += if goes { 0 } else { entry.stored().len() };
+            goes
+        });
+        if goes_from_there {
+            self.bytes.truncate(bytes);
+        }
+    }
+}
+
+/// Of one log's frames, in the order in which they were written, what counts: without what was taken back or truncated after it had
+/// been written.
+pub(crate) fn without_revoked(mut frames: Vec<Frame>) -> Vec<Frame> {
+    let mut end_offset = i64::MAX;
+    frames.reverse();
+    frames.retain_mut(|frame| {
+        frame.cut_at(end_offset);
+        end_offset = end_offset.min(frame.follows);
+        !frame.bytes.is_empty()
+    });
+    frames.reverse();
+    frames
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct FrameHead {
+    pub(crate) topic_id: Uuid,
+    pub(crate) partition: i32,
+    pub(crate) follows: i64,
+    /// Of its batches.
+    pub(crate) bytes: usize,
+}
+
+/// Frames on their way into one write.
+#[derive(Default)]
+pub(super) struct GroupBuilder {
+    /// With space for the group's head in front.
+    buffer: Option<Buffer>,
+    /// Of the last group: the next one is likely to be as large.
+    last_bytes: usize,
+}
+
+impl GroupBuilder {
+    pub(super) fn is_empty(&self) -> bool {
+        self.buffer.is_none()
+    }
+
+    fn len(&self) -> usize {
+        self.buffer.as_ref().map_or(GROUP_HEAD_BYTES, Buffer::len)
+    }
+
+    /// Of the group in the file.
+    pub(super) fn bytes(&self) -> usize {
+        self.len().next_multiple_of(BLOCK_BYTES)
+    }
+
+    /// The same with one more frame.
+    pub(super) fn bytes_with(&self, frame: FrameHead) -> usize {
+        (self.len() + FRAME_HEAD_BYTES + frame.bytes).next_multiple_of(BLOCK_BYTES)
+    }
+
+    pub(super) fn push<'a>(
+        &mut self,
+        disk: &dyn Disk,
+        head: FrameHead,
+        batches: impl Iterator<Item = &'a [u8]>,
+    ) {
+        let (needed, end) = (self.bytes_with(head), self.len() + FRAME_HEAD_BYTES + head.bytes);
+        if self.buffer.as_ref().is_none_or(|buffer| buffer.capacity() < needed) {
+            let mut larger = disk.buffer(needed.max(self.last_bytes).next_power_of_two());
+            larger.extend(self.buffer.as_ref().map_or(&[0; GROUP_HEAD_BYTES], Buffer::as_ref));
+            self.buffer = Some(larger);
+        }
+        let buffer = self.buffer.as_mut().expect("just made");
+        buffer.extend(&head.topic_id.0);
+        buffer.extend(&head.partition.to_le_bytes());
+        buffer.extend(&u32::try_from(head.bytes).expect("a group is small").to_le_bytes());
+        buffer.extend(&head.follows.to_le_bytes());
+        batches.for_each(|batch| buffer.extend(batch));
+        assert_eq!(buffer.len(), end, "a frame is as long as its head says");
+    }
+
+    /// The group in whole blocks. The builder is empty again.
+    pub(super) fn finish(&mut self, salt: u64, generation: u64, sequence: u32) -> Bytes {
+        let mut buffer = self.buffer.take().expect("a group has a frame");
+        let (head, frames) = buffer.as_mut().split_at_mut(GROUP_HEAD_BYTES);
+        head[..8].copy_from_slice(&COMMIT_LOG_MAGIC);
+        head[8..12].copy_from_slice(&COMMIT_LOG_VERSION.to_le_bytes());
+        head[16..24].copy_from_slice(&generation.to_le_bytes());
+        head[24..28].copy_from_slice(&sequence.to_le_bytes());
+        head[28..].copy_from_slice(&u32::try_from(frames.len()).expect("a group is small").to_le_bytes());
+        let checksum = checksum(salt, &head[16..], frames);
+        head[12..16].copy_from_slice(&checksum.to_le_bytes());
+        buffer.pad_to_block();
+        self.last_bytes = buffer.len();
+        buffer.freeze()
+    }
+}
+
+/// A group as it was read.
+pub(super) struct Group {
+    pub(super) generation: u64,
+    pub(super) sequence: u32,
+    /// With its padding.
+    pub(super) bytes: usize,
+    frames: Bytes,
+}
+
+impl Group {
+    /// The group that begins at `position`; None if none does, or not all of it is there.
+    pub(super) fn parse(salt: u64, bytes: &Bytes, position: usize) -> Option<Self> {
+        let rest = bytes.get(position..)?;
+        let head = rest.get(..GROUP_HEAD_BYTES)?;
+        let version = u32::from_le_bytes(number(head, 8));
+        if head[..8] != COMMIT_LOG_MAGIC || !(1..=COMMIT_LOG_VERSION).contains(&version) {
+            return None;
+        }
+        let len = u32::from_le_bytes(number(head, 28)) as usize;
+        let end = GROUP_HEAD_BYTES.checked_add(len).filter(|end| *end <= rest.len())?;
+        let is_whole =
+            checksum(salt, &head[16..], &rest[GROUP_HEAD_BYTES..end]) == u32::from_le_bytes(number(head, 12));
+        is_whole.then(|| Self {
+            generation: u64::from_le_bytes(number(head, 16)),
+            sequence: u32::from_le_bytes(number(head, 24)),
+            bytes: end.next_multiple_of(BLOCK_BYTES),
+            frames: bytes.slice(position + GROUP_HEAD_BYTES..position + end),
+        })
+    }
+
+    /// Ends early only if a writer was wrong: the checksum has been compared.
+    pub(super) fn frames(&self) -> impl Iterator<Item = Frame> + use<> {
+        let mut rest = self.frames.clone();
+        std::iter::from_fn(move || {
+            let head = rest.get(..FRAME_HEAD_BYTES)?;
+            let len = u32::from_le_bytes(number(head, 20)) as usize;
+            let topic_id = Uuid(number(head, 0));
+            let partition = i32::from_le_bytes(number(head, 16));
+            let follows = i64::from_le_bytes(number(head, 24));
+            let end = FRAME_HEAD_BYTES.checked_add(len).filter(|end| *end <= rest.len())?;
+            let bytes = rest.slice(FRAME_HEAD_BYTES..end);
+            rest = rest.slice(end..);
+            Some(Frame { topic_id, partition, follows, bytes })
+        })
+    }
+}
+
+fn checksum(salt: u64, head: &[u8], frames: &[u8]) -> u32 {
+    // The frames are many times as long: their checksum, and then one over it and the rest.
+    let mut all = [0; 8 + GROUP_HEAD_BYTES - 16 + 4];
+    all[..8].copy_from_slice(&salt.to_le_bytes());
+    all[8..8 + head.len()].copy_from_slice(head);
+    all[8 + head.len()..].copy_from_slice(&crc32c(frames).to_le_bytes());
+    crc32c(&all)
+}
+
+/// Within one sector, so that it is replaced atomically.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct FileHead {
+    pub(super) salt: u64,
+    pub(super) region_bytes: u64,
+    /// Regions of earlier generations were reclaimed.
+    pub(super) first_generation: u64,
+}
+
+impl FileHead {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let fields = [self.salt, self.region_bytes, self.first_generation].map(u64::to_le_bytes);
+        sealed(COMMIT_LOG_VERSION, fields.as_flattened())
+    }
+
+    pub(super) fn parse(bytes: &[u8]) -> Option<Self> {
+        let bytes = bytes.get(..FILE_HEAD_BYTES)?;
+        let [salt, region_bytes, first_generation] =
+            [16, 24, 32].map(|at| u64::from_le_bytes(number(bytes, at)));
+        let head = Self { salt, region_bytes, first_generation };
+        (bytes == head.encode() && region_bytes >= BLOCK_BYTES as u64).then_some(head)
+    }
+
+    /// The salt, if this is a head of version 1.
+    pub(super) fn parse_v1(bytes: &[u8]) -> Option<u64> {
+        let bytes = bytes.get(..FILE_HEAD_V1_BYTES)?;
+        (bytes == sealed(1, &bytes[16..])).then(|| u64::from_le_bytes(number(bytes, 16)))
+    }
+}
+
+fn sealed(version: u32, fields: &[u8]) -> Vec<u8> {
+    [&COMMIT_LOG_MAGIC[..], &version.to_le_bytes(), &crc32c(fields).to_le_bytes(), fields].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::memory::MemoryDisk;
+
+    const SALT: u64 = 99;
+
+    fn group_of(frames: &[(u8, i64, &[&[u8]])]) -> Bytes {
+        let mut builder = GroupBuilder::default();
+        for (id, follows, batches) in frames {
+            let bytes = batches.concat().len();
+            let head = FrameHead { topic_id: Uuid([*id; 16]), partition: 5, follows: *follows, bytes };
+            builder.push(&MemoryDisk::new(1), head, batches.iter().copied());
+        }
+        builder.finish(SALT, 7, 3)
+    }
+
+    #[test]
+    fn a_group_is_read_as_it_was_built() {
+        let large = [3; 9000];
+        let bytes = group_of(&[(1, 40, &[b"one", b" more"]), (2, 0, &[&large])]);
+        let group = Group::parse(SALT, &bytes, 0).unwrap();
+        assert_eq!((group.generation, group.sequence, group.bytes), (7, 3, 3 * BLOCK_BYTES));
+        let frame = |id, follows, bytes| Frame {
+            topic_id: Uuid([id; 16]),
+            partition: 5,
+            follows,
+            bytes: Bytes::copy_from_slice(bytes),
+        };
+        assert_eq!(group.frames().collect::<Vec<_>>(), [frame(1, 40, b"one more"), frame(2, 0, &large)]);
+    }
+
+    #[test]
+    fn a_head_with_any_bit_changed_or_any_byte_missing_is_none() {
+        let head = FileHead { salt: SALT, region_bytes: 8192, first_generation: 5 };
+        let bytes = head.encode();
+        assert_eq!((FileHead::parse(&bytes), FileHead::parse_v1(&bytes)), (Some(head), None));
+        for at in 0..bytes.len() {
+            let mut changed = bytes.clone();
+            changed[at] ^= 4;
+            assert_eq!((FileHead::parse(&changed), FileHead::parse(&bytes[..at])), (None, None), "byte {at}");
+        }
+    }
+
+    #[test]
+    fn a_group_with_any_bit_changed_or_any_byte_missing_is_none() {
+        let whole = group_of(&[(1, 40, &[b"one"]), (2, 0, &[b"two"])]);
+        for at in 0..GROUP_HEAD_BYTES + 2 * (FRAME_HEAD_BYTES + 3) {
+            let mut changed = whole.to_vec();
+            changed[at] ^= 1 << (at % 8);
+            assert!(Group::parse(SALT, &Bytes::from(changed), 0).is_none(), "bit {} of byte {at}", at % 8);
+            assert!(Group::parse(SALT, &whole.slice(..at), 0).is_none(), "{at} bytes");
+        }
+        assert!(Group::parse(SALT + 1, &whole, 0).is_none(), "of another file");
+    }
+}

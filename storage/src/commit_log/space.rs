@@ -1,0 +1,229 @@
+//! Space for groups: creates the file, grows it, and reclaims its oldest region.
+
+use std::io;
+use std::rc::{Rc, Weak};
+
+use futures_util::stream::{self, StreamExt};
+
+use super::group::FileHead;
+use super::regions::Step;
+use super::upkeep::WRITES_IN_FLIGHT;
+use super::{CommitLog, MARKER, Member};
+use crate::Error;
+use crate::disk::{BLOCK_BYTES, Class, File, LocalFuture, Mode, Sync};
+
+/// A core that seldom flushes needs no commit log.
+const FLUSHES_BEFORE_FILE: u32 = 64;
+/// Each failure to create the file doubles how many flushes it takes until the next attempt, so many times.
+const REFUSALS_MAX: u32 = 10;
+const ZEROS_BYTES: usize = 256 << 10;
+/// Concurrent fsyncs share the filesystem's journal commit and the device's cache flush.
+const SYNCS_IN_FLIGHT: usize = 32;
+/// The file grows only while the disk has space for so many more regions.
+const FREE_REGIONS_MIN: u64 = 8;
+
+#[derive(Default)]
+pub(super) struct Space {
+    /// None before it is ready.
+    file: Option<Rc<dyn File>>,
+    /// Flushes that it could have taken, had it been ready.
+    missed: u32,
+    refusals: u32,
+    /// These failed, and wait for the next tick.
+    is_growth_paused: bool,
+    is_reclaim_paused: bool,
+    pub(super) is_running: bool,
+}
+
+impl Space {
+    pub(super) fn file(&self) -> Rc<dyn File> {
+        Rc::clone(self.file.as_ref().expect("nothing is staged before the file is ready"))
+    }
+
+    pub(super) fn has_file_for_flush(&mut self) -> bool {
+        self.missed = self.missed.saturating_add(self.file.is_none().into());
+        self.file.is_some()
+    }
+
+    pub(super) fn tick(&mut self) {
+        self.is_growth_paused = false;
+        self.is_reclaim_paused = false;
+    }
+}
+
+/// The one task that makes space.
+pub(super) struct MakingSpace(Rc<CommitLog>);
+
+impl Drop for MakingSpace {
+    fn drop(&mut self) {
+        self.0.space.borrow_mut().is_running = false;
+        self.0.wake_all();
+    }
+}
+
+impl MakingSpace {
+    pub(super) fn try_begin(commit_log: &Rc<CommitLog>) -> Option<Self> {
+        let was_running = std::mem::replace(&mut commit_log.space.borrow_mut().is_running, true);
+        (!was_running).then(|| Self(Rc::clone(commit_log)))
+    }
+
+    async fn begin(commit_log: &Rc<CommitLog>) -> Self {
+        commit_log.until(|| !commit_log.space.borrow().is_running).await;
+        Self::try_begin(commit_log).expect("just seen")
+    }
+
+    /// Returns the first failure; what else can be done is done all the same.
+    pub(super) async fn run(self) -> Result<(), Error> {
+        let mut result = Ok(());
+        while let Some(step) = self.0.next_step() {
+            let done = match step {
+                Step::Grow if self.0.space.borrow().file.is_none() => self.0.create().await,
+                Step::Grow => self.0.grow().await,
+                Step::Reclaim => self.0.reclaim().await,
+            };
+            if done.is_err() {
+                let mut space = self.0.space.borrow_mut();
+                space.is_growth_paused |= step == Step::Grow;
+                space.is_reclaim_paused |= step == Step::Reclaim;
+            }
+            result = result.and(done);
+        }
+        result
+    }
+}
+
+impl CommitLog {
+    pub(super) fn next_step(&self) -> Option<Step> {
+        let space = self.space.borrow();
+        if self.failure.borrow().is_some() {
+            return None;
+        }
+        if space.file.is_none() {
+            let is_due = space.missed >= FLUSHES_BEFORE_FILE << space.refusals.min(REFUSALS_MAX);
+            return is_due.then_some(Step::Grow);
+        }
+        self.regions.borrow().next_step(!space.is_growth_paused, !space.is_reclaim_paused)
+    }
+
+    /// Creates the file at once, without waiting until there is use for it.
+    pub fn prepare(self: &Rc<Self>) -> LocalFuture<'static, Result<(), Error>> {
+        let this = Rc::clone(self);
+        Box::pin(async move {
+            let is_ready = || this.space.borrow().file.is_some();
+            if is_ready() {
+                return Ok(());
+            }
+            let _running = MakingSpace::begin(&this).await;
+            this.failure().map_or(Ok(()), Err)?;
+            if is_ready() { Ok(()) } else { this.create().await }
+        })
+    }
+
+    /// For who cannot go on without space, and finds out afterwards whether there is some.
+    pub(super) async fn make_space_now(self: &Rc<Self>) {
+        let running = MakingSpace::begin(self).await;
+        self.space.borrow_mut().tick();
+        let _ = running.run().await;
+    }
+
+    async fn create(&self) -> Result<(), Error> {
+        match self.create_file().await {
+            Ok(file) => {
+                self.space.borrow_mut().file = Some(file);
+                self.regions.borrow_mut().add();
+                Ok(())
+            }
+            Err(error) => {
+                {
+                    let mut space = self.space.borrow_mut();
+                    space.missed = 0;
+                    space.refusals += 1;
+                }
+                // Its space may be what others lack. If this fails too, the next attempt or start removes it.
+                let _ = self.disk.remove(&self.name).await;
+                Err(Error::opening(&self.name, error))
+            }
+        }
+    }
+
+    async fn create_file(&self) -> io::Result<Rc<dyn File>> {
+        let file = self.disk.open(&self.name, Mode::DirectCreate).await?;
+        file.allocate(0, BLOCK_BYTES as u64).await?;
+        self.write_zeros(&*file).await?;
+        // Order: with a head the file counts, so it comes last.
+        self.write_head(&*file, 1).await?;
+        file.sync().await?;
+        self.disk.create_dir(MARKER).await?;
+        self.disk.sync_dir("").await?;
+        Ok(file)
+    }
+
+    async fn grow(&self) -> Result<(), Error> {
+        let (file, region_bytes) = (self.space.borrow().file(), self.regions.borrow().region_bytes());
+        // Some filesystems report no size.
+        let room = self.disk.space().ok().filter(|room| room.total_bytes > 0);
+        if room.is_some_and(|room| room.free_bytes < FREE_REGIONS_MIN * region_bytes) {
+            self.space.borrow_mut().is_growth_paused = true;
+            return Ok(());
+        }
+        self.write_zeros(&*file).await.map_err(|error| Error::io(&self.name, error))?;
+        self.regions.borrow_mut().add();
+        Ok(())
+    }
+
+    /// A region is written once before its use: a group commit then changes no metadata of the filesystem.
+    async fn write_zeros(&self, file: &dyn File) -> io::Result<()> {
+        let (start, bytes) = (self.regions.borrow().end(), self.regions.borrow().region_bytes());
+        file.allocate(start, bytes).await?;
+        let mut zeros = self.disk.buffer(ZEROS_BYTES);
+        zeros.whole()[..ZEROS_BYTES].fill(0);
+        zeros.set_len(ZEROS_BYTES);
+        let zeros = zeros.freeze();
+        for from in (0..bytes).step_by(ZEROS_BYTES) {
+            let part = zeros.slice(..ZEROS_BYTES.min((bytes - from) as usize));
+            // Durable each: a group commit would have to wait for what gathers in the device's cache.
+            file.write_at(start + from, part, Sync::Durable, Class::Background).await?;
+        }
+        Ok(())
+    }
+
+    async fn write_head(&self, file: &dyn File, first_generation: u64) -> io::Result<()> {
+        let region_bytes = self.regions.borrow().region_bytes();
+        let mut block = self.disk.buffer(BLOCK_BYTES);
+        block.extend(&FileHead { salt: self.salt, region_bytes, first_generation }.encode());
+        block.pad_to_block();
+        file.write_at(0, block.freeze(), Sync::Durable, Class::Background).await
+    }
+
+    async fn reclaim(&self) -> Result<(), Error> {
+        let (generation, _) = self.regions.borrow().oldest();
+        self.until(|| self.writer.borrow().writing != Some(generation)).await;
+        let (_, members) = self.regions.borrow().oldest();
+        for batch in members.chunks(SYNCS_IN_FLIGHT) {
+            for_each(batch, WRITES_IN_FLIGHT, Member::write_back).await?;
+            for_each(batch, SYNCS_IN_FLIGHT, Member::sync_back).await?;
+        }
+        if self.is_kept.get() {
+            return Err(Error::Fenced(
+                "a log was closed with records that only the commit log has".to_owned(),
+            ));
+        }
+        let file = self.space.borrow().file();
+        self.write_head(&*file, generation + 1).await.map_err(|error| Error::io(&self.name, error))?;
+        self.regions.borrow_mut().free_oldest();
+        Ok(())
+    }
+}
+
+type Work = fn(Rc<dyn Member>, i64) -> LocalFuture<'static, Result<(), Error>>;
+
+/// Runs all to their end. Fails if one did whose log still needs the commit log.
+async fn for_each(members: &[(Weak<dyn Member>, i64)], in_flight: usize, work: Work) -> Result<(), Error> {
+    let members = members.iter().filter_map(|(member, offset)| Some((member.upgrade()?, *offset)));
+    let run = |(member, offset): (Rc<dyn Member>, i64)| async move {
+        let done = work(Rc::clone(&member), offset).await;
+        if member.needs_commit_log() { done } else { Ok(()) }
+    };
+    let results = stream::iter(members).map(run).buffer_unordered(in_flight);
+    results.fold(Ok(()), |first: Result<(), Error>, next| async { first.and(next) }).await
+}

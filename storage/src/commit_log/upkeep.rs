@@ -1,0 +1,78 @@
+//! What a commit log does in the background: it makes space for groups, and has tails written to their segments.
+
+use std::rc::Rc;
+
+use futures_util::future::{OptionFuture, join};
+use futures_util::stream::{FuturesUnordered, StreamExt};
+
+use super::CommitLog;
+use super::space::MakingSpace;
+use crate::Error;
+use crate::disk::LocalFuture;
+
+/// Segment writes at once. A group commit waits in the device behind them.
+pub(super) const WRITES_IN_FLIGHT: usize = 4;
+
+impl CommitLog {
+    /// Whether there is work for [`Self::upkeep`]. Cheap: check after each flush.
+    pub fn wants_upkeep(&self) -> bool {
+        self.wants_space() || self.wants_write_back()
+    }
+
+    fn wants_space(&self) -> bool {
+        !self.space.borrow().is_running && self.next_step().is_some()
+    }
+
+    fn wants_write_back(&self) -> bool {
+        let backlog = self.backlog.borrow();
+        !backlog.is_running && backlog.has_due()
+    }
+
+    /// Does what is due and not being done already. What fails loses nothing: logs write their segments directly,
+    /// and it is tried again after [`Self::tick`]. Do not cancel it: that fences the logs being written.
+    pub fn upkeep(self: &Rc<Self>) -> LocalFuture<'static, Result<(), Error>> {
+        let space = self.wants_space().then(|| MakingSpace::try_begin(self)).flatten().map(MakingSpace::run);
+        let write_back = self.wants_write_back().then(|| WritingBack::begin(self).run());
+        Box::pin(async move {
+            let (space, write_back) = join(OptionFuture::from(space), OptionFuture::from(write_back)).await;
+            space.unwrap_or(Ok(())).and(write_back.unwrap_or(Ok(())))
+        })
+    }
+
+    /// To be called about twice a second, and followed by [`Self::upkeep`]: old tails become due, and so does
+    /// what has failed.
+    pub fn tick(&self) {
+        self.space.borrow_mut().tick();
+        self.backlog.borrow_mut().tick();
+    }
+}
+
+/// The one task that works off the backlog.
+struct WritingBack(Rc<CommitLog>);
+
+impl WritingBack {
+    fn begin(commit_log: &Rc<CommitLog>) -> Self {
+        commit_log.backlog.borrow_mut().is_running = true;
+        Self(Rc::clone(commit_log))
+    }
+
+    async fn run(self) -> Result<(), Error> {
+        let (backlog, mut writes, mut result) = (&self.0.backlog, FuturesUnordered::new(), Ok(()));
+        loop {
+            while writes.len() < WRITES_IN_FLIGHT {
+                let Some(member) = backlog.borrow_mut().take_due() else { break };
+                writes.push(member.write_back(i64::MAX));
+            }
+            let Some(written) = writes.next().await else { return result };
+            // Any other failure has fenced that log, which then leaves the backlog.
+            backlog.borrow_mut().is_paused |= written.as_ref().is_err_and(Error::passes);
+            result = result.and(written);
+        }
+    }
+}
+
+impl Drop for WritingBack {
+    fn drop(&mut self) {
+        self.0.backlog.borrow_mut().is_running = false;
+    }
+}

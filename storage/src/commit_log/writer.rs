@@ -1,0 +1,178 @@
+//! Group commit: frames are staged in one buffer, which one durable write makes durable for all their logs.
+
+use std::rc::{Rc, Weak};
+
+use bytes::Bytes;
+
+use super::group::{FrameHead, GROUP_BYTES_MAX, GroupBuilder};
+use super::regions::Slot;
+use super::{CommitLog, Member, Membership, Written};
+use crate::Error;
+use crate::disk::{Class, File, Sync};
+use crate::log::Flushed;
+
+/// Groups are numbered in the order in which they are written.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct GroupId(u64);
+
+pub(crate) enum Staging {
+    /// It is durable when [`CommitLog::commit`] of this group succeeds.
+    Staged(GroupId, Flushed),
+    /// The group after this one may take it.
+    GroupFull(GroupId),
+    Refused,
+}
+
+#[derive(Default)]
+pub(super) struct Writer {
+    /// The group that takes frames, and its logs.
+    next: GroupId,
+    builder: GroupBuilder,
+    staged: Vec<Weak<dyn Member>>,
+    /// An empty list, kept for its memory.
+    spare: Vec<Weak<dyn Member>>,
+    /// The region of the write in flight.
+    pub(super) writing: Option<u64>,
+    /// All groups before this one have completed.
+    completed: GroupId,
+    last_failure: Option<(GroupId, Error)>,
+    sequence: u32,
+    pub(super) written: Written,
+}
+
+impl CommitLog {
+    /// Copies a log's batches into the next group.
+    pub(crate) fn stage<'a>(
+        &self,
+        membership: &Membership,
+        head: FrameHead,
+        batches: impl ExactSizeIterator<Item = &'a [u8]>,
+    ) -> Staging {
+        if self.backlog.borrow().is_over_budget() {
+            return Staging::Refused;
+        }
+        let staging = self.stage_frame(head, batches);
+        if let Staging::Staged(..) = staging {
+            self.writer.borrow_mut().staged.push(Weak::clone(&membership.member));
+        }
+        staging
+    }
+
+    fn stage_frame<'a>(&self, head: FrameHead, batches: impl ExactSizeIterator<Item = &'a [u8]>) -> Staging {
+        if self.failure.borrow().is_some() || !self.space.borrow_mut().has_file_for_flush() {
+            return Staging::Refused;
+        }
+        let (mut writer, mut regions) = (self.writer.borrow_mut(), self.regions.borrow_mut());
+        let bytes = writer.builder.bytes_with(head);
+        if bytes > GROUP_BYTES_MAX || !regions.fits(bytes as u64, head.bytes == 0) {
+            if !writer.builder.is_empty() {
+                return Staging::GroupFull(writer.next);
+            }
+            if !regions.advance(bytes as u64) {
+                return Staging::Refused;
+            }
+        }
+        let flushed = Flushed::committed(batches.len(), head.bytes);
+        writer.builder.push(&*self.disk, head, batches);
+        writer.written.frames += 1;
+        Staging::Staged(writer.next, flushed)
+    }
+
+    /// Durably records that what a log has here behind `head.follows` no longer counts.
+    pub(crate) async fn revoke(self: &Rc<Self>, head: FrameHead) -> Result<(), Error> {
+        self.prepare().await?;
+        let mut has_made_space = false;
+        loop {
+            match self.stage_frame(head, [].into_iter()) {
+                Staging::Staged(group, _) => return self.commit_soon(group).await,
+                // Its outcome concerns its own logs.
+                Staging::GroupFull(group) => drop(self.commit(group).await),
+                Staging::Refused if has_made_space => return Err(self.failure().unwrap_or(Error::Full)),
+                Staging::Refused => {
+                    has_made_space = true;
+                    self.make_space_now().await;
+                }
+            }
+        }
+    }
+
+    /// As [`Self::commit`], after other tasks that are ready have had a turn to join the group.
+    pub(crate) async fn commit_soon(&self, group: GroupId) -> Result<(), Error> {
+        futures_lite::future::yield_now().await;
+        self.commit(group).await
+    }
+
+    /// Resolves when a group has completed; whoever comes first writes it. After a lack of space its logs take
+    /// their appends back. Any other error is final: nobody knows what is on disk.
+    pub(crate) async fn commit(&self, group: GroupId) -> Result<(), Error> {
+        let is_completed = || self.writer.borrow().completed > group;
+        self.until(|| is_completed() || self.writer.borrow().writing.is_none()).await;
+        if !is_completed() {
+            self.write_group().await;
+        }
+        // One who comes late may be told of a later group's failure, which is on the safe side.
+        let failure = self.writer.borrow().last_failure.clone().filter(|(failed, _)| *failed >= group);
+        failure.map_or(Ok(()), |(_, error)| Err(error))
+    }
+
+    async fn write_group(&self) {
+        let (mut write, file, data) = self.begin_write();
+        write.outcome = Some(match self.failure() {
+            Some(failure) => Err(failure),
+            None => {
+                let written = file.write_at(write.slot.position, data, Sync::Durable, Class::Append).await;
+                written.map_err(|error| Error::io(&self.name, error))
+            }
+        });
+    }
+
+    fn begin_write(&self) -> (GroupWrite<'_>, Rc<dyn File>, Bytes) {
+        let mut writer = self.writer.borrow_mut();
+        let writer = &mut *writer;
+        let slot = self.regions.borrow_mut().allocate(writer.builder.bytes() as u64);
+        let data = writer.builder.finish(self.salt, slot.generation, writer.sequence);
+        let members = std::mem::replace(&mut writer.staged, std::mem::take(&mut writer.spare));
+        writer.next.0 += 1;
+        writer.writing = Some(slot.generation);
+        writer.written.rounds += 1;
+        writer.written.bytes += slot.bytes;
+        (GroupWrite { commit_log: self, slot, members, outcome: None }, self.space.borrow().file(), data)
+    }
+}
+
+/// The one group that is being written. Completes it when dropped.
+struct GroupWrite<'a> {
+    commit_log: &'a CommitLog,
+    slot: Slot,
+    members: Vec<Weak<dyn Member>>,
+    /// None if the write was cancelled.
+    outcome: Option<Result<(), Error>>,
+}
+
+impl Drop for GroupWrite<'_> {
+    fn drop(&mut self) {
+        let commit_log = self.commit_log;
+        let cancelled = || Err(Error::Fenced("a group commit was cancelled".to_owned()));
+        let outcome = self.outcome.take().unwrap_or_else(cancelled);
+        match &outcome {
+            Ok(()) => {}
+            Err(error) if error.is_full() => commit_log.regions.borrow_mut().release(self.slot),
+            Err(error) => commit_log.fail(error.clone()),
+        }
+        for member in self.members.drain(..).filter_map(|member| member.upgrade()) {
+            let offset = member.complete_commit(&outcome);
+            commit_log.regions.borrow_mut().register(self.slot.generation, member.membership(), offset);
+        }
+        {
+            let mut writer = commit_log.writer.borrow_mut();
+            match outcome {
+                Ok(()) => writer.sequence = writer.sequence.wrapping_add(1),
+                Err(error) => writer.last_failure = Some((writer.completed, error)),
+            }
+            writer.completed.0 += 1;
+            writer.writing = None;
+            writer.spare = std::mem::take(&mut self.members);
+        }
+        commit_log.wake_all();
+    }
+}

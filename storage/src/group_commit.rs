@@ -1,0 +1,202 @@
+//! A core's scheduler of durability for one data directory: one task, however many logs.
+//!
+//! Logs with appends wait in one queue. Whenever no group commit is in flight, all of them are dispatched: a log
+//! with few pending bytes goes into the commit log's next group, one with many writes its segment directly.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::task::{Poll, Waker};
+
+use futures_util::future::join;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+
+use crate::commit_log::{CommitLog, GroupId, Staging};
+use crate::disk::LocalFuture;
+use crate::log::{Flushed, Log};
+
+/// A smaller write costs a device and its filesystem more than writing the bytes twice.
+const DIRECT_BYTES_MIN: usize = 16 << 10;
+/// Up to so many pending bytes on the core the device keeps up, and the threshold is at its maximum.
+const LIGHT_LOAD_BYTES: usize = 512 << 10;
+
+/// Who owns a log, and acts on its flushes.
+pub trait FlushObserver {
+    fn flush_began(&self);
+    /// Also if it failed, or if there was nothing to do.
+    fn flush_ended(self: Rc<Self>, log: &Rc<Log>, flushed: Flushed);
+}
+
+#[derive(Default)]
+pub struct GroupCommit {
+    queue: RefCell<VecDeque<Scheduled>>,
+    /// See [`Log::is_stalled`].
+    stalled: RefCell<Vec<Scheduled>>,
+    waker: Cell<Option<Waker>>,
+    /// Pending when their direct writes began.
+    direct_bytes: Cell<usize>,
+    /// A moving average of the pending bytes of all logs.
+    load_bytes: Cell<usize>,
+}
+
+struct Scheduled {
+    log: Rc<Log>,
+    observer: Rc<dyn FlushObserver>,
+}
+
+/// The logs in one group commit.
+#[derive(Default)]
+struct Group {
+    commit: Option<(Rc<CommitLog>, GroupId)>,
+    logs: Vec<(Scheduled, Flushed)>,
+}
+
+impl GroupCommit {
+    /// Has [`Self::run`] make everything durable that was appended to a log, and will be before that is done. All
+    /// logs share one commit log, or have none.
+    pub fn schedule(&self, log: &Rc<Log>, observer: Rc<dyn FlushObserver>) {
+        if !log.is_scheduled.replace(true) {
+            self.enqueue(Scheduled { log: Rc::clone(log), observer });
+        }
+    }
+
+    fn enqueue(&self, scheduled: Scheduled) {
+        self.queue.borrow_mut().push_back(scheduled);
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
+    }
+
+    /// To be called about twice a second: stalled logs try again.
+    pub fn tick(&self) {
+        for Scheduled { log, observer } in self.stalled.take() {
+            log.resume();
+            self.schedule(&log, observer);
+        }
+    }
+
+    /// The scheduler's task. It never ends; dropping it fences the logs that are being flushed.
+    pub fn run(self: &Rc<Self>) -> LocalFuture<'static, ()> {
+        let task = Task(Rc::clone(self));
+        Box::pin(async move {
+            let (this, direct) = (&*task.0, RefCell::new(FuturesUnordered::new()));
+            let groups = this.commit_groups(|scheduled| direct.borrow().push(this.flush_directly(scheduled)));
+            // Polled after `groups`, which is the only one to add writes.
+            let direct_writes = poll_fn(|context| {
+                while let Poll::Ready(Some(())) = direct.borrow_mut().poll_next_unpin(context) {}
+                Poll::<()>::Pending
+            });
+            join(groups, direct_writes).await;
+        })
+    }
+
+    async fn commit_groups(&self, flush_directly: impl Fn(Scheduled)) {
+        let mut group = Group::default();
+        loop {
+            self.until_queued().await;
+            self.dispatch(&mut group, &flush_directly);
+            let Some((commit_log, id)) = group.commit.take() else { continue };
+            let is_durable = commit_log.commit(id).await.is_ok();
+            for (scheduled, flushed) in group.logs.drain(..) {
+                self.finish(scheduled, if is_durable { flushed } else { Flushed::default() });
+            }
+        }
+    }
+
+    async fn until_queued(&self) {
+        poll_fn(|context| {
+            if !self.queue.borrow().is_empty() {
+                return Poll::Ready(());
+            }
+            self.waker.set(Some(context.waker().clone()));
+            Poll::Pending
+        })
+        .await;
+    }
+
+    /// Takes logs from the queue until the group is full.
+    fn dispatch(&self, group: &mut Group, flush_directly: &impl Fn(Scheduled)) {
+        let load_bytes = self.measure_load();
+        loop {
+            let Some(scheduled) = self.queue.borrow_mut().pop_front() else { return };
+            scheduled.observer.flush_began();
+            let Some(commit_log) = scheduled.log.commit_log().cloned() else {
+                flush_directly(scheduled);
+                continue;
+            };
+            match scheduled.log.stage(threshold(commit_log.frame_bytes_max(), load_bytes)) {
+                Staging::Staged(id, flushed) => {
+                    let (known, _) = group.commit.get_or_insert((Rc::clone(&commit_log), id));
+                    assert!(Rc::ptr_eq(known, &commit_log), "all logs share one commit log");
+                    group.logs.push((scheduled, flushed));
+                }
+                Staging::GroupFull(id) => {
+                    group.commit = Some((commit_log, id));
+                    return self.queue.borrow_mut().push_front(scheduled);
+                }
+                Staging::Refused => flush_directly(scheduled),
+            }
+        }
+    }
+
+    /// Pending bytes are throughput times latency, so they rise steeply as the device runs out of bandwidth,
+    /// whatever its speed.
+    fn measure_load(&self) -> usize {
+        let queued: usize = self.queue.borrow().iter().map(|scheduled| scheduled.log.pending_bytes()).sum();
+        let load_bytes = (3 * self.load_bytes.get() + queued + self.direct_bytes.get()) / 4;
+        self.load_bytes.set(load_bytes);
+        load_bytes
+    }
+
+    fn flush_directly(&self, scheduled: Scheduled) -> impl Future<Output = ()> {
+        let bytes = scheduled.log.pending_bytes();
+        self.direct_bytes.set(self.direct_bytes.get() + bytes);
+        async move {
+            let flushed = scheduled.log.flush_directly().await;
+            self.direct_bytes.set(self.direct_bytes.get() - bytes);
+            self.finish(scheduled, flushed);
+        }
+    }
+
+    fn finish(&self, scheduled: Scheduled, flushed: Flushed) {
+        let (log, observer) = (Rc::clone(&scheduled.log), Rc::clone(&scheduled.observer));
+        if log.needs_flush() {
+            self.enqueue(scheduled);
+        } else {
+            log.is_scheduled.set(false);
+            if log.is_stalled() {
+                self.stalled.borrow_mut().push(scheduled);
+            }
+        }
+        observer.flush_ended(&log, flushed);
+    }
+}
+
+/// The most pending bytes of one log that go to the commit log. It falls in proportion as the load rises: under
+/// a light load latency counts, under a heavy one that bytes are written only once.
+fn threshold(bytes_max: usize, load_bytes: usize) -> usize {
+    let scaled = bytes_max * LIGHT_LOAD_BYTES / load_bytes.max(LIGHT_LOAD_BYTES);
+    scaled.max(DIRECT_BYTES_MIN).min(bytes_max)
+}
+
+/// Observers may own the scheduler, so its queues must not outlive its task.
+struct Task(Rc<GroupCommit>);
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        drop((self.0.queue.take(), self.0.stalled.take()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn threshold_falls_gradually_as_load_rises() {
+        let at = |load_kib: usize| threshold(256 << 10, load_kib << 10) >> 10;
+        assert_eq!([0, 512, 640, 1024, 4096, 8192, 65536].map(at), [256, 256, 204, 128, 32, 16, 16]);
+        assert_eq!(threshold(0, 1 << 30), 0);
+    }
+}

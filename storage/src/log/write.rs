@@ -1,0 +1,233 @@
+//! Writes tails to their segments, with direct I/O, and fsyncs them.
+//!
+//! Rules that recovery relies on:
+//! - A write begins when the one before it has completed.
+//! - At most [`WRITE_BYTES_MAX`] are written between two fsyncs, so a power cut tears no more. Whatever follows
+//!   further behind in the file proves that a batch had been on stable storage.
+//! - A segment's file is created when everything before it is on stable storage and cut to its content. Its
+//!   name is durable before any of its batches.
+//! - Beyond the content the file holds zeros, or ends.
+
+use std::io;
+use std::rc::Rc;
+
+use futures_util::future::join_all;
+
+use super::activity::Activity;
+use super::{Durability, Flushed, Log, State};
+use crate::Error;
+use crate::disk::{BLOCK_BYTES, Class, File, LocalFuture, Sync};
+use crate::format::SegmentFile;
+use crate::segment::tail::{SegmentWrite, WRITE_BYTES_MAX};
+use crate::segment::{Mark, Open};
+
+/// How much of a tail a write takes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Extent {
+    /// What a commit log has. Nobody waits for it, and the fsync comes later.
+    Durable,
+    /// Pending batches too, which become durable by it.
+    Pending,
+}
+
+/// A write that is about to begin.
+struct Prepared {
+    write: SegmentWrite,
+    file: Rc<dyn File>,
+    /// Written before it, and not synced yet.
+    unsynced_bytes: usize,
+    /// Those of its batches that are pending.
+    pending_batches: usize,
+}
+
+impl Log {
+    /// Writes all durable batches to their segments.
+    pub(super) async fn write_durable(&self) -> Result<(), Error> {
+        self.write_below(self.durable_offset()).await
+    }
+
+    /// Sees to it that the segments' files have the durable batches below `offset`.
+    pub(super) async fn write_below(&self, offset: i64) -> Result<(), Error> {
+        loop {
+            let first = self.state.borrow().first_unwritten(offset);
+            let Some(base_offset) = first else { return Ok(()) };
+            let written = self.write_segment(base_offset, Extent::Durable).await;
+            match written {
+                Ok(_) => {}
+                // The batches stay in the tail and in the commit log.
+                Err(error) if error.passes() => return Err(error),
+                Err(error) => {
+                    self.fence(&error);
+                    return Err(error);
+                }
+            }
+        }
+    }
+
+    /// One write of a segment's tail. Its file is open.
+    pub(super) async fn write_segment(&self, base_offset: i64, extent: Extent) -> Result<Flushed, Error> {
+        let mut running = self.begin(Activity::Write).await?;
+        self.fenced().map_or(Ok(()), Err)?;
+        let Some(prepared) = self.prepare_write(base_offset, extent) else { return Ok(Flushed::default()) };
+        let written = running.critical(self.perform(&prepared, extent)).await;
+        let is_synced =
+            written.map_err(|error| Error::io(&self.path(base_offset, SegmentFile::Log), error))?;
+        self.fenced().map_or(Ok(()), Err)?;
+        let Prepared { write, pending_batches, .. } = prepared;
+        let (mark, bytes) = (write.mark, write.bytes() as u64);
+        self.state.borrow_mut().complete_write(base_offset, &write, is_synced);
+        if self.config().keeps_tail {
+            write.chunks.into_iter().for_each(|chunk| self.cache.keep_tail(&self.tails, chunk));
+        }
+        if pending_batches > 0 {
+            self.advance_durable(base_offset, mark);
+        }
+        drop(running);
+        self.report_tail(true);
+        Ok(Flushed { batches: u32::try_from(pending_batches).expect("fewer than its bytes"), bytes })
+    }
+
+    fn prepare_write(&self, base_offset: i64, extent: Extent) -> Option<Prepared> {
+        let mut state = self.state.borrow_mut();
+        let open = state.open_mut(base_offset)?;
+        let limit = if extent == Extent::Durable { open.durable.end.position } else { u32::MAX };
+        let write = open.tail.next_write(&*self.disk, limit)?;
+        let end = write.mark.end;
+        assert!(end.position >= open.durable.end.position, "one write takes all that a commit log has");
+        let count = |offset| open.tail.batches_from(offset).len();
+        let prepared = Prepared {
+            file: open.on_disk.file().expect("the file was opened before"),
+            unsynced_bytes: open.unsynced_bytes(),
+            pending_batches: count(open.durable.end.offset) - count(end.offset),
+            write,
+        };
+        state.last_write_offset = end.offset;
+        Some(prepared)
+    }
+
+    /// Returns whether the file is on stable storage afterwards.
+    async fn perform(&self, prepared: &Prepared, extent: Extent) -> io::Result<bool> {
+        let Prepared { write, file, .. } = prepared;
+        let must_sync = self.config().durability == Durability::Synced;
+        let mut has_unsynced = prepared.unsynced_bytes > 0;
+        if must_sync
+            && has_unsynced
+            && prepared.unsynced_bytes + write.bytes() + BLOCK_BYTES > WRITE_BYTES_MAX
+        {
+            // Order: recovery takes a torn range of more than the limit for corruption.
+            self.sync_file(&**file).await?;
+            has_unsynced = false;
+        }
+        let is_awaited = extent == Extent::Pending;
+        let class = if is_awaited { Class::Append } else { Class::Background };
+        // That fsync may as well cover the write, so that the next one is not due at once.
+        let syncs = must_sync && (is_awaited || has_unsynced != (prepared.unsynced_bytes > 0));
+        // A durable write covers its own range only.
+        let sync = if syncs && !has_unsynced { Sync::Durable } else { Sync::Later };
+        let writes = write.buffers.iter().map(|(at, data)| file.write_at(*at, data.clone(), sync, class));
+        let errors = join_all(writes).await.into_iter().filter_map(Result::err);
+        // A lasting failure counts more than a full disk.
+        if let Some(error) = errors.min_by_key(crate::error::is_shortage) {
+            return Err(error);
+        }
+        if syncs && has_unsynced {
+            self.sync_file(&**file).await?;
+        }
+        Ok(syncs)
+    }
+
+    /// Puts all that is durable on stable storage in the log's own files: what only a commit log has so far, and
+    /// what was written with [`Durability::Written`].
+    pub fn sync(self: &Rc<Self>) -> LocalFuture<'static, Result<(), Error>> {
+        let log = Rc::clone(self);
+        Box::pin(async move { log.sync_durable().await })
+    }
+
+    pub(super) async fn sync_durable(&self) -> Result<(), Error> {
+        self.sync_below(self.durable_offset()).await
+    }
+
+    /// What arrives meanwhile is left: a busy log would be synced without end.
+    pub(super) async fn sync_below(&self, offset: i64) -> Result<(), Error> {
+        self.write_below(offset).await?;
+        loop {
+            let doomed = {
+                let state = self.state.borrow();
+                state.doomed_unsynced.first().map(|doomed| (doomed.base_offset, Rc::clone(&doomed.file)))
+            };
+            if let Some((base_offset, file)) = doomed {
+                self.sync_segment(base_offset, &*file).await?;
+                self.state.borrow_mut().doomed_unsynced.retain(|doomed| doomed.base_offset != base_offset);
+                continue;
+            }
+            let (next, swaps) = (self.state.borrow().first_unsynced(offset), self.swaps());
+            let Some((base_offset, file, mark)) = next else { return Ok(()) };
+            self.sync_segment(base_offset, &*file).await?;
+            // Else it may have been truncated meanwhile.
+            if self.swaps() == swaps {
+                self.state.borrow_mut().set_synced(base_offset, mark);
+            }
+        }
+    }
+
+    async fn sync_segment(&self, base_offset: i64, file: &dyn File) -> Result<(), Error> {
+        let synced = self.sync_file(file).await;
+        synced.map_err(|error| Error::io(&self.path(base_offset, SegmentFile::Log), error))?;
+        self.fenced().map_or(Ok(()), Err)
+    }
+
+    /// Truncates a file, durably.
+    pub(super) async fn cut_to(&self, file: &dyn File, bytes: u32) -> io::Result<()> {
+        file.truncate(u64::from(bytes)).await?;
+        self.sync_file(file).await
+    }
+
+    /// An fsync that fails fences the log, whatever the error: the next one would not report what was lost.
+    async fn sync_file(&self, file: &dyn File) -> io::Result<()> {
+        let _running = self.begin(Activity::Sync).await.map_err(io::Error::other)?;
+        self.fenced().map_or(Ok(()), |fence| Err(io::Error::other(fence)))?;
+        file.sync().await.map_err(|error| {
+            let error = io::Error::other(format!("flush failed: {error}"));
+            // Order: fenced before the next one gets its turn.
+            self.fence(&Error::io(&self.dir.folder(), io::Error::other(error.to_string())));
+            error
+        })
+    }
+}
+
+impl State {
+    fn complete_write(&mut self, base_offset: i64, write: &SegmentWrite, is_synced: bool) {
+        self.open_mut(base_offset).expect("a segment with a tail stays open").tail.complete(write);
+        if is_synced {
+            self.set_synced(base_offset, write.mark);
+        }
+        self.doom_segments(self.start_moved_ms);
+    }
+
+    fn set_synced(&mut self, base_offset: i64, mark: Mark) {
+        // A segment that was sealed meanwhile is synced anyway, and another fsync may have come further.
+        if let Some(open) = self.open_mut(base_offset)
+            && open.synced.end.position <= mark.end.position
+        {
+            open.synced = mark;
+        }
+        self.undo.drain(..self.undo.partition_point(|undo| undo.last_offset < mark.end.offset));
+    }
+
+    fn opens(&self) -> impl Iterator<Item = (i64, &Open)> {
+        self.open_segments().filter_map(|segment| Some((segment.base_offset, segment.open.as_deref()?)))
+    }
+
+    /// The first segment with durable batches below `offset` that are not in its file.
+    pub(super) fn first_unwritten(&self, offset: i64) -> Option<i64> {
+        let is_behind = |open: &Open| open.unwritten_bytes() > 0 && open.tail.written().end.offset < offset;
+        self.opens().find(|(_, open)| is_behind(open)).map(|(base_offset, _)| base_offset)
+    }
+
+    /// The first segment of which something below `offset` is written and not synced, and how far it is written.
+    pub(super) fn first_unsynced(&self, offset: i64) -> Option<(i64, Rc<dyn File>, Mark)> {
+        let is_behind = |open: &Open| open.unsynced_bytes() > 0 && open.synced.end.offset < offset;
+        let (base_offset, open) = self.opens().find(|(_, open)| is_behind(open))?;
+        Some((base_offset, open.on_disk.file()?, open.tail.written()))
+    }
+}

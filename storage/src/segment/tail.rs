@@ -1,0 +1,341 @@
+//! The tail of a segment: batches that are not in its file yet.
+//!
+//! A tail is ordinary heap memory and costs what it holds. Readers share it without a copy. A write gathers
+//! batches into aligned buffers; they leave the tail only when it has succeeded, so a failed write can be
+//! repeated.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use bytes::{Bytes, BytesMut};
+
+use super::{Latest, Mark};
+use crate::cache::Chunk;
+use crate::disk::{BLOCK_BYTES, Disk};
+
+/// Most bytes written to a segment between two fsyncs, and so the most that a crash can leave torn. A larger
+/// batch is written alone.
+pub(crate) const WRITE_BYTES_MAX: usize = 4 << 20;
+
+const BUFFER_BYTES_MAX: usize = 1 << 20;
+/// Small batches share allocations of up to this size.
+const SHARED_BYTES_MAX: usize = 64 << 10;
+const BLOCK: u32 = BLOCK_BYTES as u32;
+
+/// Where a batch begins, and its first offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Place {
+    pub position: u32,
+    pub offset: i64,
+}
+
+pub(crate) struct Tail {
+    segment: i64,
+    /// The end of the file's content, where `batches` begin.
+    written: Mark,
+    batches: VecDeque<TailBatch>,
+    /// What is left of the last shared allocation.
+    spare: BytesMut,
+    /// The file's last, partial block, which the next write repeats. None until it has been read.
+    last_block: Option<Bytes>,
+    /// The first batch that begins in that block, or `written` if none does.
+    block_first: Place,
+}
+
+pub(crate) struct TailBatch {
+    pub(crate) data: Bytes,
+    pub(crate) base_offset: i64,
+    /// The segment up to and including this batch.
+    pub(crate) mark: Mark,
+}
+
+impl TailBatch {
+    pub(crate) fn position(&self) -> u32 {
+        self.mark.end.position - position(self.data.len())
+    }
+}
+
+/// One write to a segment's file, in as many buffers as it takes.
+pub(crate) struct SegmentWrite {
+    /// Disjoint whole blocks with their positions.
+    pub(crate) buffers: Vec<(u64, Bytes)>,
+    /// The same bytes for readers, once written.
+    pub(crate) chunks: Vec<Chunk>,
+    /// Where the file's content ends afterwards.
+    pub(crate) mark: Mark,
+}
+
+impl SegmentWrite {
+    pub(crate) fn bytes(&self) -> usize {
+        self.buffers.iter().map(|(_, data)| data.len()).sum()
+    }
+}
+
+impl Tail {
+    /// An empty tail behind the content of a file.
+    pub(crate) fn new(segment: i64, written: Mark) -> Self {
+        Self {
+            segment,
+            written,
+            batches: VecDeque::new(),
+            spare: BytesMut::new(),
+            last_block: written.end.position.is_multiple_of(BLOCK).then(Bytes::new),
+            block_first: written.end,
+        }
+    }
+
+    pub(crate) fn written(&self) -> Mark {
+        self.written
+    }
+
+    /// Where the next batch goes.
+    pub(crate) fn end(&self) -> Mark {
+        self.batches.back().map_or(self.written, |last| last.mark)
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.held_bytes() + self.spare.capacity() + self.batches.capacity() * size_of::<TailBatch>()
+    }
+
+    fn held_bytes(&self) -> usize {
+        (self.end().end.position - self.written.end.position) as usize
+    }
+
+    /// Copies a batch behind the others and lets `stamp` change the copy.
+    pub(crate) fn push(
+        &mut self,
+        batch: &[u8],
+        offsets: Range<i64>,
+        latest: Latest,
+        stamp: impl FnOnce(&mut [u8]),
+    ) {
+        let shared_bytes = (self.held_bytes() / 2).min(SHARED_BYTES_MAX);
+        if self.spare.capacity() < batch.len() && shared_bytes >= 4 * batch.len() {
+            self.spare = BytesMut::with_capacity(shared_bytes - shared_bytes % batch.len());
+        }
+        let data = if self.spare.capacity() >= batch.len() {
+            self.spare.extend_from_slice(batch);
+            stamp(&mut self.spare);
+            self.spare.split().freeze()
+        } else {
+            let mut own = Box::<[u8]>::from(batch);
+            stamp(&mut own);
+            Bytes::from(own)
+        };
+        let end = Place { position: self.end().end.position + position(batch.len()), offset: offsets.end };
+        self.batches.push_back(TailBatch { data, base_offset: offsets.start, mark: Mark { end, latest } });
+    }
+
+    /// The batch that holds `offset`, or else the next one, and all that follow.
+    pub(crate) fn batches_from(&self, offset: i64) -> impl ExactSizeIterator<Item = &TailBatch> {
+        self.batches.range(self.batches.partition_point(|batch| batch.mark.end.offset <= offset)..)
+    }
+
+    /// What has to be read from the file before the first write: its last, partial block.
+    pub(crate) fn missing(&self) -> Option<Range<u32>> {
+        let end = self.written.end.position;
+        self.last_block.is_none().then(|| block_of(end)..end)
+    }
+
+    /// Takes in the bytes of [`Self::missing`].
+    pub(crate) fn fill(&mut self, bytes: &[u8]) {
+        self.last_block.get_or_insert_with(|| Bytes::copy_from_slice(bytes));
+    }
+
+    /// The next write: batches that end at or before `limit`, up to [`WRITE_BYTES_MAX`]. None if there are none.
+    pub(crate) fn next_write(&self, disk: &dyn Disk, limit: u32) -> Option<SegmentWrite> {
+        let start = block_of(self.written.end.position);
+        let allowed = self.batches.partition_point(|batch| batch.mark.end.position <= limit);
+        let count = self.count_within(0, start, WRITE_BYTES_MAX).min(allowed);
+        let mark = self.batches[count.checked_sub(1)?].mark;
+        let mut write = SegmentWrite { buffers: Vec::new(), chunks: Vec::new(), mark };
+        let mut head = self.last_block.clone().expect("the last block was read");
+        let mut from = 0;
+        while from < count {
+            let start = block_of(self.batches[from].position());
+            let to = self.count_within(from, start, BUFFER_BYTES_MAX).min(count);
+            let (blocks, chunk) = self.gather(disk, &head, from..to);
+            let whole_bytes = chunk.data.len() - chunk.data.len() % BLOCK_BYTES;
+            head = chunk.data.slice(whole_bytes..);
+            // A block that continues in the next buffer is written from there, and only once.
+            let blocks = if to == count { blocks } else { blocks.slice(..whole_bytes) };
+            if !blocks.is_empty() {
+                write.buffers.push((u64::from(start), blocks));
+            }
+            write.chunks.push(chunk);
+            from = to;
+        }
+        Some(write)
+    }
+
+    /// How many batches end within `bytes` of `start`; at least those up to and including `first`.
+    fn count_within(&self, first: usize, start: u32, bytes: usize) -> usize {
+        let limit = start as usize + bytes;
+        self.batches.partition_point(|batch| batch.mark.end.position as usize <= limit).max(first + 1)
+    }
+
+    /// Copies batches behind `head` into one buffer. Returns it in whole blocks, and for readers.
+    fn gather(&self, disk: &dyn Disk, head: &[u8], batches: Range<usize>) -> (Bytes, Chunk) {
+        let (first, end) = (self.place_of(batches.start), self.batches[batches.end - 1].mark.end);
+        let start = block_of(first.position);
+        assert_eq!(start + position(head.len()), first.position, "a buffer continues where the last ended");
+        let first = if batches.start == 0 { self.block_first } else { first };
+        let bytes = (end.position - start) as usize;
+        let mut buffer = disk.buffer(bytes);
+        buffer.extend(head);
+        self.batches.range(batches).for_each(|batch| buffer.extend(&batch.data));
+        buffer.pad_to_block();
+        let memory_bytes = buffer.capacity();
+        let blocks = buffer.freeze();
+        let chunk = Chunk {
+            segment: self.segment,
+            start,
+            first_position: first.position,
+            first_offset: first.offset,
+            next_offset: end.offset,
+            data: blocks.slice(..bytes),
+            memory_bytes,
+        };
+        (blocks, chunk)
+    }
+
+    /// Where the batch with this index begins.
+    fn place_of(&self, index: usize) -> Place {
+        index.checked_sub(1).map_or(self.written.end, |before| self.batches[before].mark.end)
+    }
+
+    /// The write is in the file: its batches leave the tail.
+    pub(crate) fn complete(&mut self, write: &SegmentWrite) {
+        let end = write.mark.end.position;
+        let count = self.batches.partition_point(|batch| batch.mark.end.position <= end);
+        assert_eq!(self.place_of(count), write.mark.end, "a tail keeps what is being written");
+        if block_of(end) > self.block_first.position {
+            let in_block = self.batches.partition_point(|batch| batch.position() < block_of(end));
+            self.block_first = self.place_of(in_block.min(count));
+        }
+        let last = &write.chunks.last().expect("a write has a chunk").data;
+        self.last_block = Some(Bytes::copy_from_slice(&last[last.len() - last.len() % BLOCK_BYTES..]));
+        self.written = write.mark;
+        self.batches.drain(..count);
+        self.release_spare_memory();
+    }
+
+    /// Drops the batches behind a position.
+    pub(crate) fn truncate(&mut self, position: u32) {
+        self.batches.truncate(self.batches.partition_point(|batch| batch.mark.end.position <= position));
+        self.release_spare_memory();
+    }
+
+    fn release_spare_memory(&mut self) {
+        self.spare = BytesMut::new();
+        self.batches.shrink_to(2 * self.batches.len());
+    }
+}
+
+fn block_of(position: u32) -> u32 {
+    position - position % BLOCK
+}
+
+fn position(bytes: usize) -> u32 {
+    u32::try_from(bytes).expect("positions are 32-bit")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::memory::MemoryDisk;
+
+    fn tail_at(position: u32, offset: i64) -> Tail {
+        Tail::new(0, Mark { end: Place { position, offset }, latest: Latest::NONE })
+    }
+
+    fn push(tail: &mut Tail, bytes: usize, fill: u8) {
+        let offset = tail.end().end.offset;
+        tail.push(&vec![0; bytes], offset..offset + 1, Latest::NONE, |copy| copy.fill(fill));
+    }
+
+    /// Applies the next write to `file`, and checks that it writes no block twice.
+    fn write(tail: &mut Tail, file: &mut Vec<u8>) -> Option<SegmentWrite> {
+        let write = tail.next_write(&MemoryDisk::new(1), u32::MAX)?;
+        let mut written_to = 0;
+        for (position, data) in &write.buffers {
+            let from = usize::try_from(*position).unwrap();
+            assert!(from >= written_to && (from | data.len()).is_multiple_of(BLOCK_BYTES));
+            written_to = from + data.len();
+            file.resize(file.len().max(written_to), 0);
+            file[from..written_to].copy_from_slice(data);
+        }
+        for chunk in &write.chunks {
+            assert_eq!(chunk.data, file[chunk.start as usize..chunk.end() as usize]);
+        }
+        tail.complete(&write);
+        Some(write)
+    }
+
+    #[test]
+    fn file_is_what_was_appended_whatever_the_sizes() {
+        for sizes in [&[100; 200][..], &[5000, 1, 4095, 70_000, 3], &[4096, 4096, 8192], &[90, 2_000_000, 10]]
+        {
+            for every in [1, 2, 7, 1000] {
+                let (mut tail, mut file, mut expected) = (tail_at(0, 0), Vec::new(), Vec::new());
+                for (at, size) in sizes.iter().enumerate() {
+                    push(&mut tail, *size, at as u8 + 1);
+                    expected.extend(vec![at as u8 + 1; *size]);
+                    if (at + 1) % every == 0 {
+                        write(&mut tail, &mut file).unwrap();
+                    }
+                }
+                while write(&mut tail, &mut file).is_some() {}
+                expected.resize(expected.len().next_multiple_of(BLOCK_BYTES), 0);
+                assert_eq!(file, expected);
+            }
+        }
+    }
+
+    #[test]
+    fn a_write_is_limited_and_the_next_continues_in_its_last_block() {
+        let (mut tail, mut file) = (tail_at(0, 0), Vec::new());
+        (0..60).for_each(|at| push(&mut tail, 100_001, at));
+        assert_eq!(tail.next_write(&MemoryDisk::new(1), 250_000).unwrap().mark.end.offset, 2);
+        assert_eq!(write(&mut tail, &mut file).unwrap().mark.end.offset, 41);
+        assert_eq!(write(&mut tail, &mut file).unwrap().mark.end, Place { position: 6_000_060, offset: 60 });
+        assert!(file.chunks_exact(100_001).zip(0..).all(|(batch, at)| batch.iter().all(|it| *it == at)));
+    }
+
+    #[test]
+    fn block_that_was_on_disk_is_written_back_with_its_old_bytes() {
+        let mut tail = tail_at(5000, 7);
+        push(&mut tail, 100, 2);
+        push(&mut tail, 9000, 3);
+        assert_eq!(tail.missing(), Some(4096..5000));
+        tail.fill(&[1; 904]);
+        assert_eq!(tail.missing(), None);
+        let mut file = vec![1; 5000];
+        assert_eq!(write(&mut tail, &mut file).unwrap().chunks[0].first_position, 5000);
+        assert_eq!((file[4999], file[5000], file[5100], file[14_099]), (1, 2, 3, 3));
+    }
+
+    #[test]
+    fn chunk_knows_the_first_batch_that_begins_in_it() {
+        let (mut tail, mut file) = (tail_at(0, 0), Vec::new());
+        [3000, 3000, 50].into_iter().for_each(|bytes| push(&mut tail, bytes, 1));
+        write(&mut tail, &mut file).unwrap();
+        push(&mut tail, 50, 2);
+        let chunk = write(&mut tail, &mut file).unwrap().chunks.remove(0);
+        // The second batch ends in this block; the third is the first that begins here.
+        assert_eq!((chunk.start, chunk.first_position, chunk.first_offset), (4096, 6000, 2));
+        assert_eq!((chunk.end(), chunk.next_offset), (6100, 4));
+    }
+
+    #[test]
+    fn a_tail_costs_what_it_holds() {
+        let mut tail = tail_at(0, 0);
+        assert_eq!(tail.memory_bytes(), 0);
+        push(&mut tail, 100, 1);
+        assert!(tail.memory_bytes() < 512);
+        (0..1000).for_each(|_| push(&mut tail, 1000, 1));
+        assert!((1_000_100..1_200_000).contains(&tail.memory_bytes()));
+        write(&mut tail, &mut Vec::new()).unwrap();
+        assert_eq!(tail.memory_bytes(), 0);
+    }
+}
