@@ -9,7 +9,7 @@ use crate::heading::Heading;
 use crate::result::{RunResult, TargetFacts};
 use crate::session::Session;
 use crate::stop;
-use crate::target::{Limits, Target};
+use crate::target::{Limits, Target, same_limits};
 use crate::trial::{Load, Options, Trial, generator};
 use crate::workload::Workload;
 use table::Table;
@@ -18,9 +18,9 @@ mod table;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "A target is NAME-OR-FILE[,fsync=every-ack|os][,label=NAME][,run-in=TIME]; one that runs already is
-external,bootstrap=HOST:PORT[,pid=N][,data=DIR]. Ratios are to the first target. Each run has a fresh broker; with run-in there is
-one for all runs, which has had the load for so long before: a JVM takes minutes to get fast.
+    after_help = "A target is NAME-OR-FILE[,fsync=every-ack|os][,label=NAME][,run-in=TIME][,topic.KEY=VALUE]; one that
+runs already is external,bootstrap=HOST:PORT[,pid=N][,data=DIR][,version=V]. Ratios are to the first target. Each run has a fresh
+broker; with run-in there is one for all runs, which has had the load for so long before: a JVM takes minutes to get fast.
 
 Examples:
   millstream-bench compare --target millstream --target kafka --workload paced-1k
@@ -62,18 +62,6 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     written.map_err(|error| Failure::failed(format!("comparison.md: {error}")))?;
     session.close();
     comparison.judge()
-}
-
-/// The limits of all targets, if they are the same.
-fn same_limits(targets: &[Target], said: &Limits) -> Result<Limits, Failure> {
-    let limits: Vec<Limits> = targets.iter().map(|target| target.limits(said)).collect();
-    match targets.iter().zip(&limits).find(|(_, one)| **one != limits[0]) {
-        None => Ok(limits[0].clone()),
-        Some((target, _)) => Err(Failure::usage(format!(
-            "the limits of {} and {} differ; say --cpus, --memory-mib and --open-files for both",
-            targets[0].label, target.label
-        ))),
-    }
 }
 
 /// What `comparison.json` has.
@@ -118,7 +106,7 @@ fn run(
             eprintln!("round {round} of {rounds}: {}", target.label);
             let name = format!("{round}-{}", target.label);
             let trial = session.run(target, limits, workload, &name, load);
-            eprintln!("  {}", said(&trial));
+            eprintln!("  {}", trial.summary());
             comparison.add(round, at, target, trial);
             comparison.complete = round == rounds && at + 1 == targets.len();
             session.write("comparison.json", &comparison)?;
@@ -128,19 +116,6 @@ fn run(
         }
     }
     Ok(comparison)
-}
-
-/// A run in one line.
-fn said(trial: &Trial) -> String {
-    if let Some(trouble) = &trial.trouble {
-        return trouble.clone();
-    }
-    let Some(result) = &trial.result else { return "no result".into() };
-    let latency = result.latency.as_ref().map_or_else(String::new, |latency| {
-        let (p50, p99) = (latency.ack.p50_us / 1e3, latency.ack.p99_us / 1e3);
-        format!(", acknowledged after {p50:.2} ms (p50), {p99:.2} ms (p99)")
-    });
-    format!("{:.0} records/s{latency}", result.records.acked_per_s)
 }
 
 impl Comparison {

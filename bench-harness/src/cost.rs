@@ -64,6 +64,12 @@ pub(crate) fn resident_bytes(pid: u32) -> Option<u64> {
     Some(field(&status, "VmRSS:")? << 10)
 }
 
+/// CPU time that a process has used so far; None if there is no such process.
+pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
+    let (user, system) = cpu_ticks(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)?;
+    Some((user + system) as f64 / rustix::param::clock_ticks_per_second() as f64)
+}
+
 /// Of a record's value, on average.
 fn record_bytes(accounts: &Accounts) -> f64 {
     match accounts.measured_acked {

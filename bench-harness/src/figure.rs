@@ -1,6 +1,6 @@
 //! One figure of several runs, and how that of one target stands to that of another. Every table judges by this.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::number;
 
@@ -8,7 +8,7 @@ use crate::number;
 pub(crate) const ROUNDS_MIN: usize = 3;
 
 /// One figure of several runs.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Figure {
     pub(crate) median: f64,
     pub(crate) min: f64,

@@ -9,7 +9,8 @@ const FORMAT: u32 = 1;
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Heading {
     format: u32,
-    /// `comparison`, `sweep`, `recovery`, `groups`, `transactions`, `lookups`, `raw-disk` or `raw-echo`.
+    /// `comparison`, `sweep`, `partitions`, `recovery`, `groups`, `transactions`, `lookups`, `raw-disk`,
+    /// `raw-echo` or `raw-floor`.
     kind: &'static str,
     /// The harness's own version.
     harness: &'static str,

@@ -92,6 +92,8 @@ const FIRST_PATIENCE: Duration = Duration::from_secs(5);
 const DELETE_PATIENCE: Duration = Duration::from_secs(5);
 /// Many topics take their time.
 const CREATE_PATIENCE: Duration = Duration::from_secs(60);
+/// Apache Kafka on a busy disk creates about a hundred partitions a second.
+const CREATE_TIME_PER_PARTITION: Duration = Duration::from_millis(30);
 /// What is open beside the connections.
 const FILES_BESIDE: u64 = 256;
 
@@ -103,9 +105,12 @@ pub(crate) fn run(
 ) -> Result<RunResult, LoadError> {
     let mut plan = Plan::new(workload, options)?;
     let mut admin = Admin::new(&plan.bootstrap, ADMIN_TIMEOUT);
-    prepare(&mut plan, &mut admin)?;
     let topics = plan.topics.clone();
-    let result = conduct::conduct(plan, &mut admin, options, observer);
+    admin.retry(plan.patience.min(FIRST_PATIENCE), |admin| {
+        admin.create(&topics, workload.topics.replication_factor, &workload.topics.config)
+    })?;
+    let prepared = prepare(&mut plan, &mut admin);
+    let result = prepared.and_then(|()| conduct::conduct(plan, &mut admin, options, observer));
     // A broker that is gone keeps its topics; the result says that it is gone.
     if let Err(error) = admin.retry(DELETE_PATIENCE, |admin| admin.delete(&topics))
         && result.is_ok()
@@ -116,14 +121,10 @@ pub(crate) fn run(
 }
 
 fn prepare(plan: &mut Plan, admin: &mut Admin) -> Result<(), LoadError> {
-    let topics = &plan.workload.topics;
-    let factor = topics.replication_factor;
-    admin.retry(plan.patience.min(FIRST_PATIENCE), |admin| {
-        admin.create(&plan.topics, factor, &topics.config)
-    })?;
-    let leaders = admin.wait_for_leaders(&plan.topics, CREATE_PATIENCE)?;
+    let timeout = CREATE_PATIENCE + CREATE_TIME_PER_PARTITION * plan.topics.slots();
+    let leaders = admin.wait_for_leaders(&plan.topics, timeout)?;
     // Leaders that do not know yet that they lead would refuse the first records, and put them out of order.
-    admin.retry(CREATE_PATIENCE, |admin| admin.offsets(&plan.topics, Bound::Latest))?;
+    admin.retry(timeout, |admin| admin.offsets(&plan.topics, Bound::Latest))?;
     if let Some(protocol) = plan.workload.consume.group {
         let topic_ids = admin.topic_ids(&plan.topics)?;
         plan.make_groups(protocol, &topic_ids);

@@ -24,6 +24,7 @@ mod lookups;
 mod machine;
 mod number;
 mod omb;
+mod partitions;
 mod payload;
 mod quantity;
 mod random;
@@ -34,6 +35,7 @@ mod result;
 mod run;
 mod schedule;
 mod session;
+mod start;
 mod stop;
 mod sweep;
 mod target;
@@ -62,6 +64,10 @@ enum Command {
     Compare(compare::Args),
     /// Latency against rate, up to what a target can take
     Sweep(sweep::Args),
+    /// Latency and peak throughput against the number of partitions, beside the bare disk
+    Partitions(partitions::Args),
+    /// Start a target and keep it running, so that several commands share one warm broker
+    Start(start::Args),
     /// Coordinators of groups: heartbeats, commits, and groups that form anew
     Groups(groups::Args),
     /// Transactions of many producers: how many a second, and how long each takes
@@ -98,6 +104,8 @@ fn run(command: Command) -> Result<(), Failure> {
         command,
         Command::Compare(_)
             | Command::Sweep(_)
+            | Command::Partitions(_)
+            | Command::Start(_)
             | Command::Groups(_)
             | Command::Transactions(_)
             | Command::Lookups(_)
@@ -108,6 +116,8 @@ fn run(command: Command) -> Result<(), Failure> {
     match command {
         Command::Compare(args) => compare::main(&args),
         Command::Sweep(args) => sweep::main(&args),
+        Command::Partitions(args) => partitions::main(&args),
+        Command::Start(args) => start::main(&args),
         Command::Groups(args) => groups::main(args),
         Command::Transactions(args) => transactions::main(&args),
         Command::Lookups(args) => lookups::main(&args),

@@ -9,8 +9,10 @@ use crate::failure::Failure;
 use crate::heading::Heading;
 use crate::session::write_json;
 
+mod aligned;
 pub(crate) mod disk;
 pub(crate) mod echo;
+pub(crate) mod floor;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -24,12 +26,15 @@ enum Action {
     Disk(disk::Args),
     /// Requests that come back as they are, over TCP
     Echo(echo::Args),
+    /// Paced appends over many partitions with group commit, and the peak: the floor for a broker that fsyncs
+    Floor(floor::Args),
 }
 
 pub(crate) fn main(args: Args) -> Result<(), Failure> {
     match args.command {
         Action::Disk(args) => disk::main(&args),
         Action::Echo(args) => echo::main(&args),
+        Action::Floor(args) => floor::main(&args),
     }
 }
 

@@ -10,6 +10,7 @@ mod histogram;
 mod html;
 mod loads;
 mod markdown;
+mod partitions;
 mod plot;
 mod plots;
 mod probe;
@@ -25,6 +26,7 @@ use std::path::{Path, PathBuf};
 
 use crate::failure::Failure;
 use groups::Groups;
+use partitions::PartitionSweep;
 use probe::Probe;
 use recovery::Recovery;
 use run::Run;
@@ -33,7 +35,7 @@ use section::Machine;
 /// Turn result files into a page, Markdown, CSV, or a picture.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Result files of `run`, `compare`, `sweep`, `recovery`, `groups` and `raw`; a folder stands for the .json files in it.
+    /// Result files of `run`, `compare`, `sweep`, `partitions`, `recovery`, `groups` and `raw`; a folder stands for the .json files in it.
     #[arg(required = true)]
     files: Vec<PathBuf>,
     /// Where to write: .html, .md, .csv, or .svg for the first plot alone.
@@ -55,6 +57,7 @@ enum Document {
     Probe(Box<Probe>),
     Recovery(Box<Recovery>),
     Groups(Box<Groups>),
+    Partitions(Box<PartitionSweep>),
     /// What `compare` and `sweep` made of runs, which have files of their own.
     Summary,
 }
@@ -71,6 +74,9 @@ impl Document {
         match value.get("kind").and_then(serde_json::Value::as_str) {
             Some(recovery::KIND) => return Recovery::read(name, value).map(Box::new).map(Self::Recovery),
             Some(groups::KIND) => return Groups::read(name, value).map(Box::new).map(Self::Groups),
+            Some(crate::partitions::findings::KIND) => {
+                return PartitionSweep::read(value).map(Box::new).map(Self::Partitions);
+            }
             Some(kind) if SUMMARIES.contains(&kind) => return Ok(Self::Summary),
             _ => {}
         }
@@ -116,7 +122,7 @@ impl Report {
     fn of(texts: &[(String, String)]) -> Self {
         let (mut runs, mut loads, mut probes, mut recoveries) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        let mut left_out = Vec::new();
+        let (mut sweeps, mut left_out) = (Vec::new(), Vec::new());
         for (path, text) in texts {
             let name = path.rsplit('/').next().unwrap_or(path);
             match Document::read(name, text) {
@@ -124,11 +130,13 @@ impl Report {
                 Ok(Document::Probe(probe)) => probes.push(*probe),
                 Ok(Document::Recovery(recovery)) => recoveries.push(*recovery),
                 Ok(Document::Groups(groups)) => loads.push(*groups),
+                Ok(Document::Partitions(sweep)) => sweeps.push(*sweep),
                 Ok(Document::Summary) => {}
                 Err(why) => left_out.push(format!("{path}: {why}")),
             }
         }
         let mut machines = section::group(runs);
+        section::place_sweeps(sweeps, &mut machines);
         section::place(loads, &mut machines);
         for probe in probes {
             match machines.iter_mut().find(|machine| machine.facts.as_ref().is_some_and(|it| probe.is_of(it)))

@@ -231,6 +231,9 @@ pub(crate) struct Generator {
     /// Of producing threads that keep a schedule: they go before the broker on a CPU that both want, where they may.
     #[serde(default)]
     pub(crate) nice: i32,
+    /// The run is invalid for no other reason than the generator's lateness, which its latencies include.
+    #[serde(default)]
+    pub(crate) is_only_late: bool,
 }
 
 /// What the load cost the broker's process, from /proc, over the measured time.

@@ -121,6 +121,15 @@ impl Session {
         self.kept.borrow_mut().remove(&target.label)
     }
 
+    pub(crate) fn kept_pids(&self) -> Vec<u32> {
+        self.kept.borrow().values().flat_map(Running::pids).collect()
+    }
+
+    /// Where the brokers' data is.
+    pub(crate) fn scratch(&self) -> &Path {
+        &self.scratch
+    }
+
     /// A document among the results, whole or not at all.
     pub(crate) fn write<T: Serialize>(&self, name: &str, document: &T) -> Result<PathBuf, Failure> {
         let path = self.output.join(name);

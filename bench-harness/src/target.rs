@@ -1,5 +1,6 @@
 //! Brokers under test: what their files say, and one of them running.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -70,8 +71,8 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
     }
 }
 
-/// A target as a command line asks for it: `NAME-OR-PATH[,fsync=...][,label=...][,run-in=TIME]`, and for one that runs already
-/// `bootstrap=HOST:PORT`, `pid=N` (of a cluster `pid=N+N+N`), `data=DIR`.
+/// A target as a command line asks for it: `NAME-OR-PATH[,fsync=...][,label=...][,run-in=TIME][,topic.KEY=VALUE]`, and
+/// for one that runs already `bootstrap=HOST:PORT`, `pid=N` (of a cluster `pid=N+N+N`), `data=DIR`, `version=V`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Target {
     pub(crate) label: String,
@@ -80,9 +81,11 @@ pub(crate) struct Target {
     pub(crate) version: Option<String>,
     /// Seconds of load before its first run; it then stays for all of them. None: each run has a fresh one.
     pub(crate) run_in_s: Option<f64>,
+    /// Topic settings that override the workload's.
+    pub(crate) topic_config: BTreeMap<String, String>,
     bootstrap: Option<String>,
     /// One, or those of a cluster.
-    pids: Vec<u32>,
+    pub(crate) pids: Vec<u32>,
     data: Option<PathBuf>,
 }
 
@@ -103,6 +106,7 @@ impl Target {
             fsync: file.fsync,
             version: None,
             run_in_s: None,
+            topic_config: BTreeMap::new(),
             bootstrap: None,
             pids: Vec::new(),
             data: None,
@@ -112,6 +116,10 @@ impl Target {
             let wrong = |why: &str| Failure::usage(format!("target `{text}`: `{part}`: {why}"));
             let (key, value) = part.split_once('=').ok_or_else(|| wrong("KEY=VALUE is asked"))?;
             let is_started = target.file.start.is_some();
+            if let Some(setting) = key.strip_prefix("topic.") {
+                target.topic_config.insert(setting.to_owned(), value.to_owned());
+                continue;
+            }
             match key {
                 "fsync" => {
                     target.fsync = Fsync::parse(value).ok_or_else(|| wrong("every-ack, os or unknown"))?
@@ -119,7 +127,7 @@ impl Target {
                 "label" if is_name(value) => value.clone_into(&mut target.label),
                 "label" => return Err(wrong("letters, digits, `-`, `_` and `.` make a label")),
                 "run-in" => target.run_in_s = Some(seconds(value).map_err(|why| wrong(&why))?),
-                "bootstrap" | "pid" | "data" if is_started => {
+                "bootstrap" | "pid" | "data" | "version" if is_started => {
                     return Err(wrong("only of a target that is not started here"));
                 }
                 "bootstrap" => target.bootstrap = Some(value.to_owned()),
@@ -129,12 +137,15 @@ impl Target {
                         pids.map_err(|_| wrong("a process's number is asked, or several as 1+2+3"))?;
                 }
                 "data" => target.data = Some(PathBuf::from(value)),
-                _ => return Err(wrong("known keys are fsync, label, run-in, bootstrap, pid and data")),
+                "version" => target.version = Some(value.to_owned()),
+                _ => return Err(wrong(KNOWN_KEYS)),
             }
         }
         let durability = target.file.stands_for_durability(target.fsync);
         durability.map_err(|why| Failure::usage(format!("target `{text}`: {why}")))?;
-        target.version = target.ask_version()?;
+        if target.version.is_none() {
+            target.version = target.ask_version()?;
+        }
         Ok(target)
     }
 
@@ -160,8 +171,11 @@ impl Target {
 
     /// For commands that measure one broker once.
     pub(crate) fn check_fresh(&self) -> Result<(), Failure> {
-        let refusal = |_| Err(Failure::usage(format!("{}: run-in is for compare and sweep", self.label)));
-        self.run_in_s.map_or(Ok(()), refusal)
+        if self.run_in_s.is_some() || !self.topic_config.is_empty() {
+            let why = "run-in and topic settings are for compare, sweep and partitions";
+            return Err(Failure::usage(format!("{}: {why}", self.label)));
+        }
+        Ok(())
     }
 
     /// Before anything is measured: whether everything is there to start it with.
@@ -202,6 +216,20 @@ impl Target {
             .map(str::to_owned))
     }
 }
+
+/// The limits of all targets, if they are the same.
+pub(crate) fn same_limits(targets: &[Target], said: &Limits) -> Result<Limits, Failure> {
+    let limits: Vec<Limits> = targets.iter().map(|target| target.limits(said)).collect();
+    match targets.iter().zip(&limits).find(|(_, one)| **one != limits[0]) {
+        None => Ok(limits[0].clone()),
+        Some((target, _)) => Err(Failure::usage(format!(
+            "the limits of {} and {} differ; say --cpus, --memory-mib and --open-files for both",
+            targets[0].label, target.label
+        ))),
+    }
+}
+
+const KNOWN_KEYS: &str = "known keys are fsync, label, run-in, topic.KEY, bootstrap, pid, data and version";
 
 fn is_name(text: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);

@@ -74,6 +74,21 @@ pub(crate) struct Trial {
     pub(crate) trouble: Option<String>,
 }
 
+impl Trial {
+    /// The run in one line.
+    pub(crate) fn summary(&self) -> String {
+        if let Some(trouble) = &self.trouble {
+            return trouble.clone();
+        }
+        let Some(result) = &self.result else { return "no result".into() };
+        let latency = result.latency.as_ref().map_or_else(String::new, |latency| {
+            let (p50, p99) = (latency.ack.p50_us / 1e3, latency.ack.p99_us / 1e3);
+            format!(", acknowledged after {p50:.2} ms (p50), {p99:.2} ms (p99)")
+        });
+        format!("{:.0} records/s{latency}", result.records.acked_per_s)
+    }
+}
+
 impl Options {
     /// The workload with what the command line says instead.
     pub(crate) fn workload(&self) -> Result<Workload, Failure> {
@@ -95,7 +110,9 @@ impl Session {
         name: &str,
         load: &mut Load<'_>,
     ) -> Trial {
-        let mut running = match self.broker(target, limits, workload, name, load) {
+        let mut configured = workload.clone();
+        configured.topics.config.extend(target.topic_config.clone());
+        let mut running = match self.broker(target, limits, &configured, name, load) {
             Ok(running) => running,
             Err(failure) => return Trial { file: None, result: None, trouble: Some(failure.to_string()) },
         };
@@ -104,7 +121,7 @@ impl Session {
         let mut shown = Live::new(workload, &target.label);
         let stop = Stop::default();
         let mut watching = Watching { watch, shown: &mut shown, stop: stop.clone() };
-        let loaded = load(workload, running.facts(), &stop, &mut watching);
+        let loaded = load(&configured, running.facts(), &stop, &mut watching);
         let watch = watching.watch;
         let ended = running.ended();
         if let Some(why) = &ended {
@@ -116,6 +133,8 @@ impl Session {
         };
         if let Some(result) = &mut result {
             result.broker = watch.and_then(|watch| watch.end(&result.records));
+            // A target's topic settings belong to the target: its runs stay comparable with the others'.
+            result.workload.topics.config.clone_from(&workload.topics.config);
             result.target = running.facts().clone();
             result.machine = self.machine().clone();
             result.command = std::env::args().collect();

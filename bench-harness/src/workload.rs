@@ -41,6 +41,10 @@ pub(crate) struct Topics {
     pub(crate) replication_factor: i16,
     /// Topic settings by Kafka's names.
     pub(crate) config: std::collections::BTreeMap<String, String>,
+    /// One record is written to every partition before the load begins, so that the cost of a partition's
+    /// first append is not measured.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) prime: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -145,7 +149,7 @@ pub(crate) enum From {
 
 impl Default for Topics {
     fn default() -> Self {
-        Self { count: 1, partitions: 1, replication_factor: 1, config: Default::default() }
+        Self { count: 1, partitions: 1, replication_factor: 1, config: Default::default(), prime: false }
     }
 }
 

@@ -387,6 +387,7 @@ fn a_generator_that_was_stopped_for_a_while_says_so() {
     assert_eq!(run.outcome(), "invalid");
     assert!(run.errors().contains("the generator"), "{}", run.errors());
     assert!(run.result["generator"]["lag"]["max_us"].as_f64().unwrap() >= 450_000.0);
+    assert_eq!(run.result["generator"]["is_only_late"], true);
     assert_eq!((run.count("lost"), run.count("sent")), (0, run.count("acked")));
 }
 
@@ -428,11 +429,26 @@ fn what_is_deleted_on_purpose_is_not_lost_but_is_not_read_either() {
         );
         let run = run("deleted", &broker.address.to_string(), &workload, verify);
         assert_eq!(run.outcome(), "invalid");
+        assert_eq!(run.result["generator"]["is_only_late"], false);
         assert_eq!(run.count("lost") == 0, !deletes.is_empty(), "{}", run.result["records"]);
         let said = run.errors().contains("2 partitions were deleted before consumers had read them");
         assert_eq!(said, !deletes.is_empty(), "{}", run.errors());
         assert!(!run.errors().contains("are gone"), "{}", run.errors());
     }
+}
+
+#[test]
+fn ten_thousand_partitions_are_created_and_primed_outside_of_the_measurement() {
+    let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
+    let broker = FakeBroker::start(Behaviour::default());
+    let workload = "duration_s = 1\nwarm_up_s = 0\n[topics]\ncount = 100\npartitions = 100\nprime = true\n\
+                    [records]\nbytes = 100\n[produce]\nrate = 20\n[consume]\nconsumers = 1\n";
+    let run = run("primed", &broker.address.to_string(), workload, &[]);
+    run.expect_sound();
+    let ends = broker.end_offsets();
+    assert_eq!((ends.len(), ends.iter().min(), ends.iter().sum::<i64>()), (10_000, Some(&1), 10_020));
+    assert_eq!((run.count("acked"), run.count("delivered")), (10_020, 10_020));
+    assert_eq!(run.result["latency"]["ack"]["count"], 20);
 }
 
 #[test]

@@ -26,6 +26,8 @@ const NEWEST: i16 = i16::MAX;
 const GROUPS: i8 = 0;
 /// From 6 on topics may be named by id alone, and are named in another field.
 const DELETE_TOPICS_MAX: i16 = 5;
+/// Partitions in one CreateTopics request. Kafka refuses a request that makes over 10,000 metadata records.
+pub(crate) const CREATE_PARTITIONS_MAX: u32 = 5_000;
 
 #[derive(Debug)]
 pub(crate) struct Admin {
@@ -184,11 +186,16 @@ impl Admin {
             assignments: Vec::new(),
             configs: configs.clone(),
         };
-        let request = CreateTopicsRequest {
-            topics: topics.names.iter().map(topic).collect(),
-            timeout_ms: self.timeout.as_millis() as i32,
-            validate_only: false,
-        };
+        let topics_per_request = (CREATE_PARTITIONS_MAX / (topics.partitions + 1)).max(1) as usize;
+        for names in topics.names.chunks(topics_per_request) {
+            self.create_all(names.iter().map(topic).collect())?;
+        }
+        Ok(())
+    }
+
+    fn create_all(&mut self, topics: Vec<CreatableTopic>) -> Result<(), ClientError> {
+        let request =
+            CreateTopicsRequest { topics, timeout_ms: self.timeout.as_millis() as i32, validate_only: false };
         let answer: CreateTopicsResponse = self.ask(To::Controller, &request, NEWEST)?;
         for topic in answer.topics {
             // From an attempt before whose answer was lost: nobody else has a name of this run.

@@ -50,7 +50,11 @@ pub(super) struct Findings {
 
 pub(super) fn result(plan: &Plan, options: &Options, findings: Findings) -> RunResult {
     let records = accounts(plan, &findings);
-    let outcome = judge(plan, &findings, &records);
+    let faults = faults(plan, &findings, &records);
+    // Records that were due at the very end and not sent are one of the faults, and are lateness, too.
+    let is_sound = faults.len() == usize::from(findings.unsent > 0) && findings.incomplete.is_none();
+    let outcome = judge(plan, &findings, faults);
+    let is_only_late = is_sound && outcome != Outcome::Valid;
     let has_latency = records.lost == 0 && records.corrupted == 0;
     let consumes = plan.workload.consume.consumers > 0;
     let latency = has_latency.then(|| Latencies {
@@ -85,6 +89,7 @@ pub(super) fn result(plan: &Plan, options: &Options, findings: Findings) -> RunR
                 .then(|| latency::percentiles(&findings.total.reading_lag)),
             overrun_s: findings.overrun_s,
             nice: findings.nice,
+            is_only_late,
         },
         all_cpus: findings.all_cpus,
         broker: None,
@@ -133,10 +138,8 @@ fn accounts(plan: &Plan, findings: &Findings) -> Accounts {
     }
 }
 
-fn judge(plan: &Plan, findings: &Findings, records: &Accounts) -> Outcome {
-    if let Some(why) = &findings.incomplete {
-        return Outcome::Incomplete { why: why.clone() };
-    }
+/// What went wrong with records.
+fn faults(plan: &Plan, findings: &Findings, records: &Accounts) -> Vec<String> {
     let refusal = || findings.refusal.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
     let faults = [
         (records.lost > 0).then(|| format!("{} records were acknowledged and are lost", records.lost)),
@@ -162,13 +165,20 @@ fn judge(plan: &Plan, findings: &Findings, records: &Accounts) -> Outcome {
             )
         }),
     ];
+    faults.into_iter().flatten().collect()
+}
+
+fn judge(plan: &Plan, findings: &Findings, faults: Vec<String>) -> Outcome {
+    if let Some(why) = &findings.incomplete {
+        return Outcome::Incomplete { why: why.clone() };
+    }
     // Without a schedule there is nothing to be late for: what such a load finds is how fast both sides together are.
     let own = if plan.workload.produce.rate.is_some() {
         own_faults(&findings.total, findings.overrun_s, findings.seconds.len() as u64)
     } else {
         Vec::new()
     };
-    let why: Vec<String> = faults.into_iter().flatten().chain(own).collect();
+    let why: Vec<String> = faults.into_iter().chain(own).collect();
     if why.is_empty() { Outcome::Valid } else { Outcome::Invalid { why: why.join("; ") } }
 }
 

@@ -61,6 +61,10 @@ impl Plan {
             if options.spin {
                 return Err(LoadError::Workload("--spin: not with --client librdkafka".to_owned()));
             }
+            if workload.topics.prime {
+                let why = "topics.prime: not with --client librdkafka; remove it from the workload";
+                return Err(LoadError::Workload(why.to_owned()));
+            }
             if workload.consume.group.is_some() {
                 return Err(LoadError::Workload("consume.group: not with --client librdkafka".to_owned()));
             }

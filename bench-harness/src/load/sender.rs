@@ -35,6 +35,11 @@ const BUFFER_BYTES_MAX: usize = 256 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
+    /// One record for each partition.
+    Priming {
+        next_slot: u32,
+        backlog: u64,
+    },
     /// Connects, then writes so many records as fast as they are taken.
     Backlog {
         left: u64,
@@ -126,7 +131,10 @@ impl Sender {
             go_first();
         }
         Ok(Self {
-            phase: Phase::Backlog { left },
+            phase: match plan.workload.topics.prime && index == 0 {
+                true => Phase::Priming { next_slot: 0, backlog: left },
+                false => Phase::Backlog { left },
+            },
             source,
             producers,
             turn: 0,
@@ -189,6 +197,12 @@ impl Sender {
     /// Does what the phase is about, and goes on to the next when it is done.
     fn go_on(&mut self) {
         match self.phase {
+            Phase::Priming { next_slot, backlog } => {
+                self.phase = match self.prime(next_slot) {
+                    Some(next_slot) => Phase::Priming { next_slot, backlog },
+                    None => Phase::Backlog { left: backlog },
+                };
+            }
             Phase::Backlog { left } => {
                 self.wall_ms = clock::wall_ms();
                 let left = left - self.fill(left);

@@ -17,6 +17,7 @@ use io_uring::{IoUring, opcode, types};
 use rustix::time::{ClockId, clock_gettime};
 use serde::Serialize;
 
+use super::aligned::{Aligned, BLOCK_BYTES};
 use super::{Times, histogram, write_document};
 use crate::failure::Failure;
 
@@ -258,36 +259,6 @@ impl<'f> Loop<'f> {
     }
 }
 
-/// Memory that begins at a block's border: a part of a larger piece of it.
-struct Aligned {
-    memory: Vec<u8>,
-    from: usize,
-    len: usize,
-}
-
-impl Aligned {
-    fn new(len: usize) -> Self {
-        let memory = vec![0; len + BLOCK_BYTES];
-        let from = memory.as_ptr().align_offset(BLOCK_BYTES);
-        Self { memory, from, len }
-    }
-
-    fn bytes(&self) -> &[u8] {
-        &self.memory[self.from..self.from + self.len]
-    }
-
-    /// With what looks random, so that no layer below can squeeze or skip it.
-    fn fill(&mut self, seed: u64) {
-        let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-        for word in self.memory[self.from..self.from + self.len].chunks_exact_mut(8) {
-            state ^= state << 13;
-            state ^= state >> 7;
-            state ^= state << 17;
-            word.copy_from_slice(&state.to_le_bytes());
-        }
-    }
-}
-
 impl Row {
     fn line(&self) -> String {
         let Case { bytes, depth, dsync, prewritten } = self.case;
@@ -314,8 +285,6 @@ fn cpu_us() -> u64 {
     time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1000
 }
 
-/// Of every file system and device that matters, or a multiple of theirs.
-const BLOCK_BYTES: usize = 4096;
 const DEPTH_MAX: usize = 256;
 
 #[cfg(test)]

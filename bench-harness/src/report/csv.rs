@@ -2,10 +2,12 @@
 
 use super::Report;
 use super::groups::Groups;
+use super::partitions::PartitionSweep;
 use super::run::{Run, Standing};
 use crate::figure::Figure;
 use crate::groups::findings;
 use crate::machine::Facts;
+use crate::partitions::findings::Sample;
 use crate::quantity::QUANTITIES;
 use crate::result::TargetFacts;
 
@@ -35,7 +37,8 @@ const OF_GROUPS: &[(&str, Text<Groups>)] = &[
 ];
 
 pub(super) fn table(report: &Report) -> String {
-    let lines: Vec<Vec<Cell>> = report.runs().map(of_run).chain(report.groups().map(of_groups)).collect();
+    let mut lines: Vec<Vec<Cell>> = report.runs().map(of_run).chain(report.groups().map(of_groups)).collect();
+    lines.extend(report.machines.iter().flat_map(|machine| &machine.partition_sweeps).flat_map(of_sweep));
     let mut names: Vec<&str> = Vec::new();
     for (name, _) in lines.iter().flatten() {
         if !names.contains(name) {
@@ -80,6 +83,32 @@ fn of_groups(groups: &Groups) -> Vec<Cell> {
     let median = |of: fn(&findings::Findings) -> Vec<f64>| Figure::of(of(found)).map(|it| it.median);
     cells.extend(findings::QUANTITIES.iter().map(|it| (it.column, figure(median(it.of)))));
     cells
+}
+
+fn of_sweep(sweep: &PartitionSweep) -> Vec<Vec<Cell>> {
+    let line = |sample: &Sample| {
+        let standing = match (&sample.trouble, &sample.measurement) {
+            (None, _) => "VALID",
+            (Some(_), Some(_)) => "LATE",
+            (Some(_), None) => "INVALID",
+        };
+        let measured = sample.measurement.as_ref();
+        vec![
+            ("file", quoted(sample.file.as_deref().unwrap_or_default())),
+            ("machine", quoted(&sweep.machine.title())),
+            ("workload", quoted(&format!("{}, {}", sweep.findings.workload.name, sample.pace.name()))),
+            ("target", quoted(&sample.target)),
+            ("standing", standing.to_owned()),
+            ("why", quoted(sample.trouble.as_deref().unwrap_or_default())),
+            ("partitions", sample.partitions.to_string()),
+            ("acked_per_s", figure(measured.map(|it| it.acked_per_s))),
+            ("ack_p50_us", figure(measured.and_then(|it| it.ack_p50_us))),
+            ("ack_p99_us", figure(measured.and_then(|it| it.ack_p99_us))),
+            ("cpu_us_per_record", figure(measured.and_then(|it| it.cpu_us_per_record))),
+            ("resident_mib", figure(measured.and_then(|it| it.resident_mib))),
+        ]
+    };
+    sweep.findings.samples.iter().map(line).collect()
 }
 
 /// What is known of a run of either kind.

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use super::loads::{self, Load};
+use super::partitions::{self, PartitionSweep};
 use super::run::Standing;
 use super::section::{Machine, Section};
 use super::sentences::{machine_title, spoilers, warnings, what_was_asked};
@@ -37,7 +38,8 @@ pub(super) fn page(report: &Report) -> String {
 pub(super) fn picture(report: &Report) -> Option<String> {
     let machines = report.machines.iter();
     let mut plots = machines.flat_map(|machine| {
-        machine.sections.iter().flat_map(|section| plots::of(section, &machine.targets, "plot"))
+        let sweeps = machine.partition_sweeps.iter().flat_map(|sweep| sweep.plots(&machine.targets, "plot"));
+        sweeps.chain(machine.sections.iter().flat_map(|section| plots::of(section, &machine.targets, "plot")))
     });
     plots.next().map(|plot| plot.file(STYLE))
 }
@@ -80,6 +82,9 @@ fn one_machine(machine: &Machine, at: usize, out: &mut String) {
             out.push_str("</ul>\n");
         }
     }
+    for (place, sweep) in machine.partition_sweeps.iter().enumerate() {
+        one_sweep(sweep, machine, &format!("m{at}p{place}"), out);
+    }
     for (place, section) in machine.sections.iter().enumerate() {
         one_section(section, machine, &format!("m{at}w{place}"), out);
     }
@@ -112,6 +117,25 @@ fn warn(standing: &Standing, target: &str, file: &str, out: &mut String) {
     }
 }
 
+fn one_sweep(sweep: &PartitionSweep, machine: &Machine, id: &str, out: &mut String) {
+    let _ = writeln!(
+        out,
+        "<section class=\"workload\">\n<h3>{}</h3>\n<p class=\"asked\">{}</p>",
+        partitions::TITLE,
+        escaped(&sweep.description())
+    );
+    for warning in sweep.warnings() {
+        let _ = writeln!(out, "<p class=\"warning\">{}</p>", escaped(&warning));
+    }
+    for plot in sweep.plots(&machine.targets, id) {
+        out.push_str(&plot.svg());
+    }
+    for table in sweep.tables() {
+        out.push_str(&table.html());
+    }
+    out.push_str("</section>\n");
+}
+
 fn one_section(section: &Section, machine: &Machine, id: &str, out: &mut String) {
     let Some(first) = section.runs.first() else { return };
     let targets = &machine.targets;
@@ -121,7 +145,7 @@ fn one_section(section: &Section, machine: &Machine, id: &str, out: &mut String)
         "<section class=\"workload\">\n<h3>{}</h3>\n<p>{}</p>\n<p class=\"asked\">{}</p>",
         escaped(&workload.name),
         escaped(&workload.about),
-        escaped(&what_was_asked(first))
+        escaped(&what_was_asked(workload))
     );
     for run in section.bad() {
         warn(&run.standing, &run.target(), &run.file, out);

@@ -6,7 +6,7 @@ use super::loads::{self, Load};
 use super::run::Standing;
 use super::section::{Machine, Section};
 use super::sentences::{machine_title, spoilers, warnings, what_was_asked};
-use super::{Report, answer, recovery, summary};
+use super::{Report, answer, partitions, recovery, summary};
 
 pub(super) fn page(report: &Report) -> String {
     let mut out = String::from("# millstream-bench\n\n");
@@ -30,6 +30,13 @@ pub(super) fn page(report: &Report) -> String {
             }
             out.push('\n');
         }
+        for sweep in &machine.partition_sweeps {
+            let _ = writeln!(out, "### {}\n\n{}\n", partitions::TITLE, sweep.description());
+            for warning in sweep.warnings() {
+                let _ = writeln!(out, "> {warning}\n");
+            }
+            out.extend(sweep.tables().iter().map(|table| table.markdown()));
+        }
         for section in &machine.sections {
             out.push_str(&one_section(section, machine));
         }
@@ -49,7 +56,8 @@ pub(super) fn page(report: &Report) -> String {
 fn one_section(section: &Section, machine: &Machine) -> String {
     let mut out = String::new();
     let Some(first) = section.runs.first() else { return out };
-    let _ = writeln!(out, "### {}\n\n{}\n", first.result.workload.name, what_was_asked(first));
+    let _ =
+        writeln!(out, "### {}\n\n{}\n", first.result.workload.name, what_was_asked(&first.result.workload));
     for run in section.bad() {
         warn(&run.standing, &run.target(), &run.file, &mut out);
     }

@@ -82,6 +82,21 @@ impl Axis {
         Self { label: label.to_owned(), is_log: true, from: 10f64.powi(low), to, ticks, says }
     }
 
+    /// Logarithmic, with a grid line at each of the rising `values` and no others.
+    pub(super) fn log_at(label: &str, values: &[f64], says: fn(f64) -> String) -> Self {
+        const MARGIN: f64 = 1.25;
+        let (least, greatest) = (values.first().unwrap_or(&1.0), values.last().unwrap_or(&1.0));
+        let ticks = values.iter().map(|it| (*it, says(*it))).collect();
+        Self {
+            label: label.to_owned(),
+            is_log: true,
+            from: least / MARGIN,
+            to: greatest * MARGIN,
+            ticks,
+            says,
+        }
+    }
+
     /// From nothing on.
     pub(super) fn linear(label: &str, greatest: f64, says: fn(f64) -> String) -> Self {
         let greatest = if greatest > 0.0 && greatest.is_finite() { greatest } else { 1.0 };

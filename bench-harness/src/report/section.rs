@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::groups::Groups;
+use super::partitions::PartitionSweep;
 use super::probe::Probe;
 use super::recovery::Recovery;
 use super::run::Run;
@@ -19,6 +20,7 @@ pub(super) struct Machine {
     pub(super) probes: Vec<Probe>,
     pub(super) recoveries: Vec<Recovery>,
     pub(super) groups: Vec<Groups>,
+    pub(super) partition_sweeps: Vec<PartitionSweep>,
 }
 
 /// Runs of one workload.
@@ -49,6 +51,19 @@ pub(super) fn group(runs: Vec<Run>) -> Vec<Machine> {
         machines[at].1.add(run);
     }
     machines.into_iter().map(|(_, machine)| machine).collect()
+}
+
+/// Puts partition sweeps beside the runs of their machine.
+pub(super) fn place_sweeps(sweeps: Vec<PartitionSweep>, machines: &mut Vec<Machine>) {
+    for sweep in sweeps {
+        let identity = Some(sweep.machine.identity());
+        let at = machines.iter().position(|it| it.facts.as_ref().map(Facts::identity) == identity);
+        let at = at.unwrap_or_else(|| {
+            machines.push(Machine { facts: Some(sweep.machine.clone()), ..Machine::default() });
+            machines.len() - 1
+        });
+        machines[at].partition_sweeps.push(sweep);
+    }
 }
 
 /// Puts loads beside the runs of their machine. One for which the broker ran already knows nothing of its disk.

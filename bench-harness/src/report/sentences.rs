@@ -1,12 +1,12 @@
 //! What the page and the Markdown both say in words.
 
 use super::Report;
-use super::run::{Run, Standing};
+use super::run::Standing;
 use super::section::Machine;
 use crate::doctor;
 use crate::machine::Facts;
 use crate::number;
-use crate::workload::{Arrivals, From, Keys};
+use crate::workload::{Arrivals, From, Keys, Workload};
 
 /// What a reader must know before any figure.
 pub(super) fn warnings(report: &Report) -> Vec<String> {
@@ -47,8 +47,7 @@ pub(super) fn spoilers(facts: &Facts) -> Vec<String> {
 }
 
 /// The load in one sentence, with what its kind of arrivals means for the figures.
-pub(super) fn what_was_asked(run: &Run) -> String {
-    let workload = &run.result.workload;
+pub(super) fn what_was_asked(workload: &Workload) -> String {
     let (topics, records, produce) = (&workload.topics, &workload.records, &workload.produce);
     let arrivals = match produce.arrivals {
         Arrivals::Fixed => "open loop at an even pace",

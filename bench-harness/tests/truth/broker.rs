@@ -130,6 +130,11 @@ impl FakeBroker {
         Self { address, state }
     }
 
+    /// Of all partitions.
+    pub(crate) fn end_offsets(&self) -> Vec<i64> {
+        self.state.topics.lock().unwrap().values().flatten().map(|partition| partition.next_offset).collect()
+    }
+
     pub(crate) fn planted(&self) -> Planted {
         *self.state.planted.lock().unwrap()
     }
@@ -322,7 +327,13 @@ impl State {
 
     fn create(&self, request: CreateTopicsRequest) -> CreateTopicsResponse {
         let mut topics = self.topics.lock().unwrap();
+        // Kafka: a request may make 10,000 metadata records, one for each topic and each partition.
+        let is_too_large = request.topics.iter().map(|topic| 1 + topic.num_partitions).sum::<i32>() > 10_000;
         let mut create = |topic: create_topics_request::CreatableTopic| {
+            if is_too_large {
+                let error_code = ErrorCode::POLICY_VIOLATION.0;
+                return CreatableTopicResult { name: topic.name, error_code, ..Default::default() };
+            }
             let partitions = (0..topic.num_partitions).map(|_| Partition::default()).collect();
             topics.insert(topic.name.clone(), partitions);
             CreatableTopicResult { name: topic.name, ..Default::default() }

@@ -145,6 +145,24 @@ impl Sender {
         }
     }
 
+    /// Sends one record to each slot from `first_slot` on. Returns the slot to continue with, if any.
+    pub(super) fn prime(&mut self, first_slot: u32) -> Option<u32> {
+        if !self.is_connected() {
+            return Some(first_slot);
+        }
+        self.wall_ms = clock::wall_ms();
+        for slot in first_slot..self.plan.topics.slots() {
+            if !self.has_memory() {
+                return Some(slot);
+            }
+            let key = self.source.keys.next();
+            self.tally.sent(self.now_ns, self.now_ns);
+            self.put(0, slot, key.as_ref().map(|key| &key[..]), self.now_ns);
+            self.seal_open(0, slot);
+        }
+        None
+    }
+
     /// As much as all producers can get rid of now, `quota` at most. Returns how many records that was.
     pub(super) fn fill(&mut self, quota: u64) -> u64 {
         let mut left = quota;

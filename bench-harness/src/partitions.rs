@@ -1,0 +1,283 @@
+//! `partitions`: the same records over more and more partitions, paced and at peak; targets and the bare disk
+//! take turns.
+
+use std::fs;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde::Serialize;
+
+use self::findings::{BARE_DISK, Findings, KIND, Measurement, Pace, Sample};
+use crate::client::admin::CREATE_PARTITIONS_MAX;
+use crate::cost;
+use crate::failure::Failure;
+use crate::heading::Heading;
+use crate::number;
+use crate::raw::floor::{self, Appends};
+use crate::session::Session;
+use crate::stop;
+use crate::target::{Limits, Target, same_limits};
+use crate::trial::{Load, Options, generator};
+use crate::workload::{Arrivals, Workload};
+
+pub(crate) mod findings;
+
+#[derive(Debug, clap::Args)]
+#[command(
+    mut_arg("workload", |arg| arg.required(false).default_value("partitions-1k")),
+    after_help = "`report` turns the output directory into tables and plots. Give a JVM a run-in, as in `compare`.
+
+Examples:
+  millstream-bench partitions --target millstream,run-in=1s --target kafka,fsync=os,run-in=90s --output by-partitions
+  millstream-bench partitions --target millstream --counts 10,5000 --rate 20000 --peak-rounds 0"
+)]
+pub(crate) struct Args {
+    /// What to measure, as in `compare`; may be given several times
+    #[arg(long = "target", short, required = true, value_name = "TARGET")]
+    targets: Vec<String>,
+    /// Numbers of partitions, instead of the workload's
+    #[arg(long, value_delimiter = ',', default_value = "8,100,1000,10000", value_name = "N,...")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    counts: Vec<u32>,
+    /// Paced runs of each target for each number of partitions
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    rounds: u32,
+    /// Runs at peak throughput; as many as --rounds by default
+    #[arg(long, value_name = "ROUNDS", value_parser = clap::value_parser!(u32).range(0..=1000))]
+    peak_rounds: Option<u32>,
+    /// At most so many rounds of either kind above 1,000 partitions, whose creation may take minutes
+    #[arg(long, value_name = "ROUNDS", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    large_rounds: Option<u32>,
+    /// Records a second of the paced runs, instead of the workload's
+    #[arg(long, value_name = "N")]
+    rate: Option<f64>,
+    /// Do not measure the bare disk, as for brokers on other machines
+    #[arg(long)]
+    no_floor: bool,
+    #[command(flatten)]
+    options: Options,
+}
+
+/// What `partitions.json` has.
+#[derive(Serialize)]
+struct Document {
+    #[serde(flatten)]
+    heading: Heading,
+    #[serde(flatten)]
+    findings: Findings,
+}
+
+/// One turn for every target and the bare disk.
+#[derive(Clone, Copy, Debug)]
+struct Step {
+    partitions: u32,
+    pace: Pace,
+    round: u32,
+}
+
+struct Sweep<'a> {
+    session: &'a Session,
+    targets: &'a [Target],
+    limits: Limits,
+    measures_floor: bool,
+    document: Document,
+}
+
+/// The full results of the runs, apart: `report` would give each partition count a section of its own.
+const RUNS: &str = "runs";
+const LARGE_ABOVE: u32 = 1_000;
+/// Longer than the shipped targets delay the deletion of a topic's files.
+const IDLE_WINDOW: Duration = Duration::from_millis(600);
+const IDLE_CPU_SHARE: f64 = 0.1;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(crate) fn main(args: &Args) -> Result<(), Failure> {
+    let targets = Target::parse_all(&args.targets)?;
+    let limits = same_limits(&targets, &args.options.grounds.site.limits)?;
+    let mut workload = args.options.workload()?;
+    workload.produce.rate = args.rate.or(workload.produce.rate);
+    let mut steps = steps(&args.counts, args.rounds, args.peak_rounds.unwrap_or(args.rounds));
+    steps.retain(|step| {
+        step.partitions <= LARGE_ABOVE || args.large_rounds.is_none_or(|max| step.round <= max)
+    });
+    check(&workload, &steps)?;
+    targets.iter().try_for_each(Target::check_installed)?;
+    let session = args.options.grounds.session(KIND)?;
+    let mut sweep = Sweep::new(&session, &targets, limits, workload, !args.no_floor);
+    sweep.run(&steps, &mut generator(&args.options))?;
+    let findings = sweep.document.findings;
+    print!("{}", findings.summary());
+    eprintln!("results are in {}", session.output.display());
+    session.close();
+    match (findings.complete, findings.samples.iter().filter(|it| it.measurement.is_none()).count()) {
+        (true, 0) => Ok(()),
+        (true, bad) => Err(Failure::failed(format!("partitions: {bad} runs are not counted"))),
+        (false, _) => Err(Failure::failed("partitions: incomplete")),
+    }
+}
+
+/// Counts rise, so that what a broker retains from many partitions does not weigh on its runs with few.
+fn steps(counts: &[u32], rounds: u32, peak_rounds: u32) -> Vec<Step> {
+    let mut counts = counts.to_vec();
+    counts.sort_unstable();
+    counts.dedup();
+    let mut steps = Vec::new();
+    for partitions in counts {
+        for (pace, rounds) in [(Pace::Paced, rounds), (Pace::Peak, peak_rounds)] {
+            steps.extend((1..=rounds).map(|round| Step { partitions, pace, round }));
+        }
+    }
+    steps
+}
+
+fn check(workload: &Workload, steps: &[Step]) -> Result<(), Failure> {
+    if !matches!(workload.produce.arrivals, Arrivals::Fixed | Arrivals::Poisson) {
+        let why = "has no rate; choose one whose produce.arrivals is fixed or poisson";
+        return Err(Failure::usage(format!("partitions: workload {} {why}", workload.name)));
+    }
+    match steps.iter().flat_map(|step| step.workload(workload).check()).next() {
+        Some(wrong) => Err(Failure::usage(format!("{}: {}", wrong.keys.join("."), wrong.message))),
+        None => Ok(()),
+    }
+}
+
+impl Step {
+    fn workload(self, paced: &Workload) -> Workload {
+        let mut workload = paced.clone();
+        // The fewest equal topics that a broker agrees to create.
+        let least = self.partitions.div_ceil(CREATE_PARTITIONS_MAX);
+        let topics = (least..self.partitions).find(|topics| self.partitions.is_multiple_of(*topics));
+        workload.topics.count = topics.unwrap_or(self.partitions);
+        workload.topics.partitions = self.partitions / workload.topics.count;
+        if self.pace == Pace::Peak {
+            let produce = &mut workload.produce;
+            (produce.arrivals, produce.rate, produce.burst) = (Arrivals::Max, None, None);
+        }
+        workload
+    }
+
+    fn sample(self, target: &str) -> Sample {
+        let Self { partitions, pace, round } = self;
+        Sample {
+            target: target.to_owned(),
+            partitions,
+            pace,
+            round,
+            file: None,
+            trouble: None,
+            measurement: None,
+        }
+    }
+}
+
+impl<'a> Sweep<'a> {
+    fn new(
+        session: &'a Session,
+        targets: &'a [Target],
+        limits: Limits,
+        workload: Workload,
+        measures_floor: bool,
+    ) -> Self {
+        let heading = Heading::of(KIND, session.machine().clone());
+        let document = Document { heading, findings: Findings::new(workload) };
+        Self { session, targets, limits, measures_floor, document }
+    }
+
+    fn run(&mut self, steps: &[Step], load: &mut Load<'_>) -> Result<(), Failure> {
+        let runs = self.session.output.join(RUNS);
+        fs::create_dir_all(&runs).map_err(|error| Failure::failed(format!("{}: {error}", runs.display())))?;
+        for step in steps {
+            let workload = step.workload(&self.document.findings.workload);
+            for target in self.targets {
+                self.run_target(*step, target, &workload, load);
+                self.save()?;
+                if stop::was_told() {
+                    return Ok(());
+                }
+            }
+            if self.measures_floor {
+                self.run_floor(*step, &workload);
+                if stop::was_told() {
+                    return self.save();
+                }
+            }
+        }
+        self.document.findings.complete = true;
+        self.save()
+    }
+
+    fn run_target(&mut self, step: Step, target: &Target, workload: &Workload, load: &mut Load<'_>) {
+        self.begin_turn(step, &target.label);
+        let name = format!("{RUNS}/{}-{}-{}-{}", step.partitions, step.pace.name(), step.round, target.label);
+        let trial = self.session.run(target, &self.limits, workload, &name, load);
+        eprintln!("  {}", trial.summary());
+        let findings = &mut self.document.findings;
+        if let Some(result) = &trial.result
+            && !findings.targets.iter().any(|known| known.name == target.label)
+        {
+            findings.targets.push(result.target.clone());
+        }
+        findings.add(Sample {
+            file: trial.file.map(|_| format!("{name}.json")),
+            measurement: trial.result.as_ref().and_then(Measurement::of_run),
+            trouble: trial.trouble,
+            ..step.sample(&target.label)
+        });
+    }
+
+    /// A disk that cannot be measured, as without io_uring, does not keep the brokers from being measured.
+    fn run_floor(&mut self, step: Step, workload: &Workload) {
+        self.begin_turn(step, BARE_DISK);
+        self.session.settle();
+        let appends = Appends {
+            partitions: step.partitions,
+            record_bytes: workload.records.bytes,
+            rate: workload.produce.rate,
+            duration_s: workload.duration_s,
+        };
+        match floor::measure(self.session.scratch(), appends) {
+            Ok(floor) => {
+                eprintln!("  {}", floor.summary());
+                let measurement = Some(Measurement::of_floor(&floor));
+                self.document.findings.add(Sample { measurement, ..step.sample(BARE_DISK) });
+            }
+            Err(failure) => {
+                eprintln!("warning: {failure}; continuing without the bare disk");
+                self.document.findings.floor_error = Some(failure.to_string());
+                self.measures_floor = false;
+            }
+        }
+    }
+
+    /// Waits until running brokers are idle: deleting thousands of partitions goes on long after the response.
+    fn begin_turn(&self, step: Step, name: &str) {
+        let partitions = number::of(step.partitions, "partition");
+        eprintln!("{partitions}, {}, round {}: {name}", step.pace.name(), step.round);
+        let mut pids = self.session.kept_pids();
+        pids.extend(self.targets.iter().flat_map(|target| &target.pids));
+        pids.sort_unstable();
+        pids.dedup();
+        let cpu_s = || pids.iter().copied().filter_map(cost::cpu_seconds).sum::<f64>();
+        let deadline = Instant::now() + IDLE_TIMEOUT;
+        while !pids.is_empty() && !stop::was_told() {
+            let before_s = cpu_s();
+            thread::sleep(IDLE_WINDOW);
+            if cpu_s() - before_s <= IDLE_CPU_SHARE * IDLE_WINDOW.as_secs_f64() {
+                return;
+            }
+            if Instant::now() >= deadline {
+                eprintln!(
+                    "warning: brokers are still busy after {IDLE_TIMEOUT:?}; this run shares their CPUs"
+                );
+                return;
+            }
+        }
+    }
+
+    fn save(&self) -> Result<(), Failure> {
+        self.session.write("partitions.json", &self.document).map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,84 @@
+//! `start`: runs a target until told to stop, so that a JVM is warmed up once for several commands.
+
+use std::thread;
+use std::time::Duration;
+
+use crate::failure::Failure;
+use crate::session::Grounds;
+use crate::stop;
+use crate::target::{Running, Target};
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Once the broker responds, one line is printed: the --target that other commands reach it by. SIGINT or
+SIGTERM kills the broker and deletes its data.
+
+Example:
+  millstream-bench start kafka,fsync=os,label=kafka-default --scratch /mnt/nvme --output logs"
+)]
+pub(crate) struct Args {
+    /// What to start, as in `compare`
+    target: String,
+    #[command(flatten)]
+    grounds: Grounds,
+}
+
+const POLL: Duration = Duration::from_millis(200);
+
+pub(crate) fn main(args: &Args) -> Result<(), Failure> {
+    let target = Target::parse(&args.target)?;
+    if target.file.start.is_none() {
+        return Err(Failure::usage(format!("{}: its target file has no [start] section", target.label)));
+    }
+    target.check_fresh()?;
+    target.check_installed()?;
+    let session = args.grounds.session("start")?;
+    let mut running = session.start(&target, &target.limits(session.limits()), &target.label)?;
+    println!("{}", as_external(&target, &running));
+    while !stop::was_told() {
+        if let Some(why) = running.ended() {
+            return Err(Failure::failed(format!("{why}{}", running.last_words())));
+        }
+        thread::sleep(POLL);
+    }
+    // Killed: a clean shutdown would only write out data that is deleted next.
+    drop(running);
+    session.close();
+    Ok(())
+}
+
+fn as_external(target: &Target, running: &Running) -> String {
+    let facts = running.facts();
+    let mut parts = vec![
+        "external".to_owned(),
+        format!("label={}", target.label),
+        format!("fsync={}", target.fsync.name()),
+        format!("bootstrap={}", facts.bootstrap),
+    ];
+    parts.extend(facts.version.iter().map(|version| format!("version={version}")));
+    parts.extend(facts.pid.map(|pid| format!("pid={pid}")));
+    parts.extend(running.folder().map(|directory| format!("data={}", directory.display())));
+    parts.join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::result::TargetFacts;
+    use crate::session::Session;
+    use crate::target::Limits;
+    use crate::target::tests::{SERVE, fake, scratch};
+
+    #[test]
+    fn the_printed_target_is_the_broker_that_was_started() {
+        let session = Session::of_test(&scratch("start"));
+        let target = fake(SERVE, "");
+        let started = session.start(&target, &Limits::default(), "started").unwrap();
+        let external = Target::parse(&as_external(&target, &started)).unwrap();
+        let attached = session.start(&external, &Limits::default(), "attached").unwrap();
+        assert_eq!(*attached.facts(), TargetFacts { start_up_us: None, ..started.facts().clone() });
+        assert_eq!(attached.folder(), started.folder());
+        started.stop().unwrap();
+        std::fs::remove_dir_all(&session.output).unwrap();
+    }
+}
