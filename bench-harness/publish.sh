@@ -1,28 +1,46 @@
 #!/usr/bin/env bash
-# The comparison that is published: Millstream and Apache Kafka, both flushing before they acknowledge, and Apache Kafka at its
-# default, which does not; and where it matters one set up by somebody who knows it well. Needs a machine that does nothing else
-# for over an hour, and about 30 GiB on the disk to measure.
+# The published comparison of Millstream and Apache Kafka. Needs a machine that does nothing else, Java and Python 3.
 #
-#   bench-harness/publish.sh [RESULTS [SCRATCH]]     bench-harness/results and a folder beside it if not said
+#   bench-harness/publish.sh --quick [RESULTS [SCRATCH]]    the README's figures: a quarter of an hour, 5 GiB of disk
+#   bench-harness/publish.sh [RESULTS [SCRATCH]]            those and more, with more rounds: two hours, 30 GiB
 #
-# BENCH_BIN, MILLSTREAM_BIN: the release builds of this tree if not said. RATE: records a second of the paced workload, which a
-# machine with two CPUs for broker and load carries; 10000 if not said. SECONDS_EACH: measured in each run; 8 if not said.
-# RUN_IN: seconds of load that Apache Kafka has had before it is measured, so that its JVM has compiled; 90 if not said.
-# PACED_CPUS: those that broker and load of the paced workload keep to, as in 0-3,6; all if not said. For a virtual machine whose
-# host stops it when all its CPUs and its disk are busy: the generator is late then, and no run counts.
+# RESULTS is bench-harness/results by default, and then the README's section "Measured" is rewritten; otherwise that section
+# is printed. The results of the previous run are replaced at the end, all at once; --quick keeps those in RESULTS/long.
+#
+# BENCH_BIN, MILLSTREAM_BIN  prebuilt binaries; what is not given is built with `cargo build --release`
+# BUILD                      how the given MILLSTREAM_BIN was built, for the record
+# ROUNDS                     5; with --quick 3
+# PEAK_ROUNDS, LARGE_ROUNDS  of the partition sweep, at peak and above 1,000 partitions: 5 and 3; with --quick 1 and 1
+# SECONDS_EACH, WARM_UP      measured seconds of a run and seconds before them: 8 and 2; with --quick 3 and 1
+# RUN_IN                     seconds of load that warm up Apache Kafka's JVM: 90; with --quick 60
+# PARTITIONS                 of the sweep: 8,100,1000,10000
+# RECOVERY_GIB               on disk when a broker is killed: 1
+# RATE                       records a second of the part "paced": 10000
+# PACED_CPUS                 CPUs that broker and load of "paced" keep to, as in 0-3,6. For a virtual machine whose host
+#                            stops it when all its CPUs and its disk are busy: the generator is late then, and no run counts
 set -uo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
-bench=${BENCH_BIN:-$root/target/release/millstream-bench}
-export MILLSTREAM_BIN=${MILLSTREAM_BIN:-$root/target/release/millstream}
-results=${1:-$root/bench-harness/results} scratch=${2:-$root/target/publish}
-rate=${RATE:-10000} seconds=${SECONDS_EACH:-8} run_in=${RUN_IN:-90}
-mkdir -p "$results" "$scratch" || exit 1
-default=kafka,fsync=os,label=kafka-default warm=run-in=${run_in}s
-# Millstream needs no time to get fast. It stays for all runs as the others do: what it keeps of one is counted in the next.
-all=(--target millstream,run-in=1s --target "kafka,$warm" --target "$default,$warm")
-troubles=0 cpus=
+mode=full
+if [ "${1:-}" = --quick ]; then mode=quick; shift; fi
+if [ $# -gt 2 ] || [[ " $*" = *" -"* ]]; then echo "usage: $0 [--quick] [RESULTS [SCRATCH]]" >&2; exit 2; fi
+results=$(realpath -m "${1:-$root/bench-harness/results}") scratch=$(realpath -m "${2:-$root/target/publish}")
+if [ $mode = quick ]; then
+  : "${ROUNDS:=3}" "${PEAK_ROUNDS:=1}" "${LARGE_ROUNDS:=1}" "${SECONDS_EACH:=3}" "${WARM_UP:=1}" "${RUN_IN:=60}"
+else
+  : "${ROUNDS:=5}" "${PEAK_ROUNDS:=$ROUNDS}" "${LARGE_ROUNDS:=3}" "${SECONDS_EACH:=8}" "${WARM_UP:=2}" "${RUN_IN:=90}"
+fi
+: "${PARTITIONS:=8,100,1000,10000}" "${RECOVERY_GIB:=1}" "${RATE:=10000}"
+default=kafka,fsync=os,label=kafka-default
+# Millstream needs no warm-up. It stays for all runs as the others do: what it keeps of one is counted in the next.
+ours=millstream,run-in=1s
+timed=(--duration "${SECONDS_EACH}s" --warm-up "${WARM_UP}s" --rounds "$ROUNDS" --scratch "$scratch")
+sweep=(--counts "$PARTITIONS" --peak-rounds "$PEAK_ROUNDS" --large-rounds "$LARGE_ROUNDS" "${timed[@]}" --output partitions)
+commits=(--scratch "$scratch" --groups 50 --members 1 --sets 50)
+troubles=0 cpus='' kafka_starter=''
 
-# part NAME COMMAND ...    what fails is told, and the rest goes on: a run that may not be used is part of the truth
+fail() { echo "publish.sh: $*" >&2; exit 1; }
+
+# part NAME COMMAND ...    a failure is reported and the rest goes on: a run that is not counted is a result, too
 part() {
   local name=$1 began=$SECONDS
   shift
@@ -31,36 +49,120 @@ part() {
   echo "== $name took $((SECONDS - began)) s"
 }
 
+build() {
+  local packages=()
+  [ -n "${BENCH_BIN:-}" ] || packages+=(-p bench-harness)
+  if [ -z "${MILLSTREAM_BIN:-}" ]; then
+    packages+=(-p broker)
+    BUILD=$(env | grep -E '^(CARGO_PROFILE_RELEASE_|RUSTFLAGS=)' | sort | tr '\n' ' ')"cargo build --release"
+  fi
+  if [ ${#packages[@]} -gt 0 ]; then (cd "$root" && cargo build --release --locked "${packages[@]}") || exit 1; fi
+  local built=${CARGO_TARGET_DIR:-$root/target}/release
+  bench=$(realpath -e "${BENCH_BIN:-$built/millstream-bench}") || exit 1
+  MILLSTREAM_BIN=$(realpath -e "${MILLSTREAM_BIN:-$built/millstream}") || exit 1
+  export MILLSTREAM_BIN
+  "$bench" partitions --help > /dev/null || fail "$bench is too old; build it from this tree"
+}
+
+# Sets `kafka` to the target of a broker that runs until stop_kafka.
+start_kafka() {
+  exec {kafka_output}< <(exec "$bench" start "$default" --scratch "$scratch" --output .)
+  kafka_starter=$!
+  read -r -t 180 -u "$kafka_output" kafka || fail "Apache Kafka did not start"
+}
+
+stop_kafka() {
+  [ -z "$kafka_starter" ] || { kill "$kafka_starter"; wait "$kafka_starter"; }
+  kafka_starter=''
+}
+
+# One JVM serves all parts, so that it is warmed up once; each later part adds a shorter run-in with its own load.
+quick() {
+  start_kafka
+  local again=$(((RUN_IN + 5) / 6)) flushing=$kafka,label=kafka,fsync=every-ack,topic.flush.messages=1 short=(--settle 0.5s)
+  part small compare "${short[@]}" --target "$ours" --target "$kafka,run-in=${RUN_IN}s" --target "$flushing,run-in=1s" \
+    --workload small-100b "${timed[@]}" --output small
+  part durable compare "${short[@]}" --target "$ours" --target "$kafka,run-in=${again}s" --target "$flushing,run-in=1s" \
+    --workload durable-single "${timed[@]}" --output durable
+  part "groups commits: millstream" groups commits --target millstream "${commits[@]}" --warm-up "${WARM_UP}s" \
+    --duration "$((2 * SECONDS_EACH))s" --output groups-commits-millstream.json
+  part "groups commits: kafka-default" groups commits --target "$kafka" "${commits[@]}" --warm-up "$((2 * again))s" \
+    --duration "$((2 * SECONDS_EACH))s" --output groups-commits-kafka-default.json
+  part partitions partitions --settle 0s --target "$ours" --target "$kafka,run-in=$((2 * again))s" "${sweep[@]}"
+  stop_kafka
+  part recovery recovery "${short[@]}" --target millstream --target kafka --gib "$RECOVERY_GIB" --rounds 1 --scratch "$scratch" \
+    --output recovery
+}
+
+full() {
+  local warm=run-in=${RUN_IN}s target name warm_up
+  local all=(--target "$ours" --target "kafka,$warm" --target "$default,$warm")
+  part "raw disk" raw disk "$scratch" --sizes 4096,65536 --depths 1,4 --seconds 1 --output raw-disk.json
+  part "raw echo" raw echo --sizes 100,1024 --connections 1,16 --seconds 1 --output raw-echo.json
+  cpus=${PACED_CPUS:-} part paced compare "${all[@]}" --workload paced-1k --rate "$RATE" "${timed[@]}" --output paced
+  part small compare "${all[@]}" --target "kafka-tuned,fsync=os,$warm" --workload small-100b "${timed[@]}" --output small
+  part durable compare "${all[@]}" --workload durable-single "${timed[@]}" --output durable
+  part partitions partitions --target "$ours" --target "$default,$warm" "${sweep[@]}"
+  part sweep sweep "${all[@]}" --workload paced-1k --shares 30,60,90 --duration 8s --warm-up 2s --scratch "$scratch" --output sweep
+  part recovery recovery --target millstream --target kafka --gib "$RECOVERY_GIB" --rounds 2 --scratch "$scratch" --output recovery
+  # Writing the 20 GiB is its run-in.
+  part lagging compare --target millstream --target "$default" --workload lagging --rate $((10 * RATE)) --duration 15s \
+    --rounds "$ROUNDS" --scratch "$scratch" --output long/lagging
+  # With --sets each member has a connection of its own, as a consumer has; `ulimit -Hn` must allow 10,000 on both sides.
+  for target in millstream "$default"; do
+    name=${target##*label=} warm_up=$RUN_IN
+    [ "$name" != millstream ] || warm_up=20
+    part "groups steady: $name" groups steady --target "$target" --scratch "$scratch" --warm-up "${warm_up}s" \
+      --protocol consumer --groups 1000 --members 10 --sets 1000 --duration 20s --output "long/groups-steady-$name.json"
+    part "groups commits: $name" groups commits --target "$target" "${commits[@]}" --warm-up "${warm_up}s" \
+      --output "groups-commits-$name.json"
+  done
+}
+
+# reports DIRECTORY    of the results in it and in its parts
+reports() {
+  local page part parts=()
+  for part in small durable paced sweep partitions recovery lagging; do [ ! -d "$1/$part" ] || parts+=("$1/$part"); done
+  for page in report.html report.md figures.csv; do "$bench" report "$1" "${parts[@]}" --output "$1/$page" || return 1; done
+}
+
+[ -f "$results/doctor.txt" ] || [ -z "$(ls -A "$results" 2> /dev/null)" ] \
+  || fail "$results holds other files than results, which could be replaced; name an empty directory"
+build
+python3 --version > /dev/null || fail "python3 is needed to write the README's section"
 "$bench" target get kafka || exit 1
-"$bench" doctor --data-dir "$scratch" | tee "$results/doctor.txt"
-part "raw disk" raw disk "$scratch" --sizes 4096,65536 --depths 1,4 --seconds 1 --output "$results/raw-disk.json"
-part "raw echo" raw echo --sizes 100,1024 --connections 1,16 --seconds 1 --output "$results/raw-echo.json"
-timed=(--duration "${seconds}s" --warm-up 2s --rounds 5 --scratch "$scratch")
-cpus=${PACED_CPUS:-} part "paced" compare "${all[@]}" --workload paced-1k --rate "$rate" "${timed[@]}" --output "$results/paced"
-part "small" compare "${all[@]}" --target "kafka-tuned,fsync=os,$warm" --workload small-100b "${timed[@]}" --output "$results/small"
-part "durable" compare "${all[@]}" --workload durable-single "${timed[@]}" --output "$results/durable"
-# Writing the 20 GiB is its run-in.
-part "lagging" compare --target millstream --target "$default" --workload lagging --rate $((10 * rate)) --duration 15s --rounds 5 \
-  --scratch "$scratch" --output "$results/lagging"
-part "sweep" sweep "${all[@]}" --workload paced-1k --shares 30,60,90 --duration 8s --warm-up 2s --scratch "$scratch" \
-  --output "$results/sweep"
-part "recovery" recovery --target millstream --target kafka --gib 1 --rounds 2 --scratch "$scratch" --output "$results/recovery"
-# Without records: what members of groups cost that only say that they are there, and those that commit. With --sets each member
-# has a connection of its own, as a consumer has; 10,000 of them, for which `ulimit -Hn` must have room on both sides.
-for target in millstream "$default"; do
-  name=${target##*label=} warm_up=$run_in
-  [ "$name" != millstream ] || warm_up=20
-  with=(--target "$target" --scratch "$scratch" --warm-up "${warm_up}s")
-  part "groups steady: $name" groups steady "${with[@]}" --protocol consumer --groups 1000 --members 10 --sets 1000 \
-    --duration 20s --output "$results/groups-steady-$name.json"
-  part "groups commits: $name" groups commits "${with[@]}" --groups 50 --members 1 --sets 50 \
-    --output "$results/groups-commits-$name.json"
-done
-for page in report.html report.md figures.csv; do
-  "$bench" report "$results" "$results"/{paced,small,durable,lagging,sweep,recovery} --output "$results/$page" || troubles=$((troubles + 1))
-done
-"$bench" report "$results/durable" --output "$results/latency.svg" || troubles=$((troubles + 1))
-# What brokers said is of no use where every run went well.
-find "$results" -name '*.log' -delete
+# One file for each of 10,000 partitions, and more.
+ulimit -Sn "$(ulimit -Hn)"
+mkdir -p "$results" "$scratch" && staging=$(mktemp -d "$scratch/results.XXXX") && cd "$staging" || exit 1
+trap stop_kafka EXIT
+trap 'fail "interrupted; partial results are in $staging"' INT TERM
+SECONDS=0
+commit=$(git -C "$root" describe --always --dirty --exclude '*' 2> /dev/null || echo unknown)
+"$bench" doctor --data-dir "$scratch" | tee doctor.txt
+$mode
+
+# Published files name no paths of this machine.
+find . -name '*.json' -exec python3 "$root/bench-harness/readme.py" shorten "$bench" "$scratch" {} +
+cat > build.txt <<END
+source:   $commit
+built by: ${BUILD:-not recorded (prebuilt)}
+compiler: $(grep -aom1 'rustc version [0-9.]*' "$MILLSTREAM_BIN" | head -1)
+sha256:   $(sha256sum < "$MILLSTREAM_BIN" | cut -d' ' -f1)
+measured: publish.sh$([ $mode = full ] || echo ' --quick') on $(date -u +%F), in $(((SECONDS + 30) / 60)) minutes
+settings: ROUNDS=$ROUNDS PEAK_ROUNDS=$PEAK_ROUNDS LARGE_ROUNDS=$LARGE_ROUNDS SECONDS_EACH=$SECONDS_EACH WARM_UP=$WARM_UP RUN_IN=$RUN_IN${PACED_CPUS:+ PACED_CPUS=$PACED_CPUS}
+END
+reports . && "$bench" report partitions --output latency.svg && python3 "$root/bench-harness/readme.py" notes . > README.md \
+  && section=$(python3 "$root/bench-harness/readme.py" section .) \
+  || fail "failed to write the reports; $results is unchanged, and the new results are in $staging"
+if [ $mode = full ]; then cp build.txt long/ && reports long || troubles=$((troubles + 1)); rm -rf "$results/long"; fi
+
+# Nothing of an earlier build stays beside the new figures.
+(cd "$results" && rm -rf paced small durable lagging sweep partitions recovery raw-{disk,echo}.json groups-{steady,commits}-*.json)
+tar --exclude='*.log' -cf - . | tar -C "$results" --no-overwrite-dir -xf - || fail "failed to copy $staging to $results"
+if [ "$results" = "$(realpath "$root/bench-harness/results")" ]; then
+  python3 "$root/bench-harness/readme.py" update "$root/README.md" <<< "$section" || troubles=$((troubles + 1))
+fi
+printf '\n%s\n\n' "$section"
 echo "$((SECONDS / 60)) min $((SECONDS % 60)) s, $troubles parts with trouble; the page is $results/report.html"
-[ "$troubles" = 0 ]
+[ "$troubles" = 0 ] || fail "the brokers' logs are in $staging"
+rm -rf "$staging"
