@@ -6,16 +6,16 @@
 //!
 //! - Only the last segment can have a torn end. A segment's file is created after everything before it was
 //!   durable, so in any other one a bad batch is damage, and only zeros may follow the last good one.
-//! - In the last segment, what a crash can tear is one flight: the next one begins when it is over. What was
-//!   acknowledged was of an earlier flight. The file holds zeros where nothing was written yet (it is cut when an
+//! - In the last segment, a crash can tear what was written since the last fsync, which is limited (`log/write.rs`). If
+//!   that was acknowledged, a commit log has it. The file holds zeros where nothing was written yet (it is cut when an
 //!   append is taken back or a torn end is found, and a file that grows reads as zeros), the device writes
 //!   sectors whole, and a block that is written again keeps its old bytes. So:
 //!   1. A bad batch of which every sector holds something was written whole and changed later: damage. If a
-//!      sector of it is blank, or the file ends in it, its flight may have been torn.
-//!   2. A whole batch that lies further behind than a flight is long was written when the bad one had been
-//!      durable already: damage. (Not with [`Durability::Written`](crate::log::Durability), where flights do not
-//!      wait for each other.) It is looked for from the next block on: what shares a block was written with it.
-//!   3. Otherwise the flight is taken as torn, and the file is cut there. This is wrong only if whole sectors are zeros:
+//!      sector of it is blank, or the file ends in it, its write may have been torn.
+//!   2. A whole batch that lies further behind than that limit was written when the bad one had been
+//!      durable already: damage. (Not with [`Durability::Written`](crate::log::Durability), which has a higher
+//!      one.) It is looked for from the next block on: what shares a block was written with it.
+//!   3. Otherwise the write is taken as torn, and the file is cut there. This is wrong only if whole sectors are zeros:
 //!      since a device lost them after it had reported them as flushed, or since the records hold such, and something
 //!      else in them changed. Nothing on disk could tell. So each [`Cut`] is told, and whether batches lay behind it.
 //! - A log that ends before its recovery point and is followed by nothing is not damaged: something is not there, as in a

@@ -132,7 +132,7 @@ impl Recovery<'_> {
             file.sync().await.map_err(|error| Error::io(&path, error))?;
         }
         if found.next.is_none() {
-            self.write_last_flight_again(&*file, &path, scanned.end.position, found).await?;
+            self.write_unsynced_again(&*file, &path, scanned.end.position, found).await?;
         }
         let is_sealed = found.next.is_some() && !is_cut && indexed == Some(scanned.indexes.offsets.len());
         if is_sealed {
@@ -320,8 +320,8 @@ impl Recovery<'_> {
     }
 
     /// A flush alone does not make sure of what was read: after one that failed, a later one may report success
-    /// for what is lost. Only the last flight can be in that state.
-    async fn write_last_flight_again(
+    /// for what is lost. Only what was written last can be in that state.
+    async fn write_unsynced_again(
         &self,
         file: &dyn File,
         path: &str,
@@ -364,7 +364,7 @@ async fn is_blank(file: &dyn File, path: &str, position: u32) -> Result<bool, Er
     Ok(content_end(file, path, position).await? == position)
 }
 
-/// As [`is_blank`], by samples: there may be much room ahead of the content, and nothing is written there but the next flight.
+/// As [`is_blank`], by samples: there may be much room ahead of the content, and nothing is written there but the next write.
 async fn seems_blank(file: &dyn File, position: u32, len: u32) -> io::Result<bool> {
     let (mut from, mut bytes) = (position, SAMPLE_FIRST_BYTES);
     while from < len {

@@ -15,9 +15,9 @@ use crate::segment::tail::{Place, WRITE_BYTES_MAX};
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// A flight was under way, as far as anybody can tell; it is cut.
+    /// A write was in flight, as far as anybody can tell; it is cut.
     Torn {
-        /// Of the last whole batch behind the bad one, if there is any: it may have been of a later flight.
+        /// Of the last whole batch behind the bad one, if there is any: it may have been of a later write.
         last_whole: Option<i64>,
     },
     Damaged(String),
@@ -43,7 +43,7 @@ pub async fn judge(
     if let Some(position) = behind.with_wrong_length {
         return Ok(Verdict::Damaged(format!("a wrong length: the batch ends at byte {position}")));
     }
-    match behind.later_flight.filter(|_| config.durability == Durability::Synced) {
+    match behind.later_write.filter(|_| config.durability == Durability::Synced) {
         Some(position) => Ok(Verdict::Damaged(format!("{found}, but a later batch lies at byte {position}"))),
         None => Ok(Verdict::Torn { last_whole: behind.last_offset }),
     }
@@ -71,8 +71,8 @@ struct Bad {
 struct Behind {
     /// Of the last whole batch.
     last_offset: Option<i64>,
-    /// A batch that cannot be of the same flight.
-    later_flight: Option<u64>,
+    /// A batch that cannot be of the same write.
+    later_write: Option<u64>,
     /// The bad batch is whole up to here, where another one begins.
     with_wrong_length: Option<u64>,
 }
@@ -153,11 +153,11 @@ impl Bad {
                 let Some(batch) = whole(&bytes) else { break };
                 let position = u64::from(position);
                 if position >= limit {
-                    return Ok(Behind { later_flight: Some(position), ..behind });
+                    return Ok(Behind { later_write: Some(position), ..behind });
                 }
                 behind.last_offset = Some(batch.last_offset);
                 from = position + u64::from(batch.bytes);
-                // One that is larger than a flight may have been with small ones that share its blocks.
+                // One that is larger than a write's limit may have been with small ones that share its blocks.
                 if batch.bytes as usize + BLOCK_BYTES > WRITE_BYTES_MAX {
                     limit = limit.max(from.next_multiple_of(BLOCK));
                 }
