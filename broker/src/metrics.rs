@@ -67,6 +67,7 @@ pub(crate) struct Metrics {
     pub(crate) produced_bytes: Counter,
     pub(crate) produced_records: Counter,
     pub(crate) fetched_bytes: Counter,
+    pub(crate) fetch_partition_visits: Counter,
     pub(crate) replicated_bytes: Counter,
     /// By retention.
     pub(crate) deleted_segments: Counter,
@@ -155,6 +156,11 @@ impl Metrics {
             Value::counter("produced_records", "Records appended for clients", &self.produced_records),
             Value::counter("produced_bytes", "Bytes appended for clients", &self.produced_bytes),
             Value::counter("fetched_bytes", "Record bytes given to clients", &self.fetched_bytes),
+            Value::counter(
+                "fetch_partition_visits",
+                "Partitions that fetches looked at, on the owning core and on the connection's",
+                &self.fetch_partition_visits,
+            ),
             Value::counter("replicated_bytes", "Record bytes taken in from leaders", &self.replicated_bytes),
             Value::counter("deleted_segments", "Segments deleted by retention", &self.deleted_segments),
             Value::counter("deleted_bytes", "Bytes of segments deleted by retention", &self.deleted_bytes),

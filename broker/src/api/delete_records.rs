@@ -134,6 +134,7 @@ async fn delete_before(partition: &Rc<Partition>, offset: i64) -> Result<i64, Er
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
     }
     log.delete_before(offset, host().wall_ms()).map_err(|error| error_code(&error))?;
+    partition.notify_offsets();
     // In a task of its own: it may write a segment, which must not be cancelled when the client disconnects.
     let ((promise, saved), saving) = (promise(), log.clone());
     host().spawn(

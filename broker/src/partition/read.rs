@@ -1,8 +1,6 @@
-//! Leader side of fetch: what a consumer may see, and waiting for more of it.
+//! Leader side of fetch: what a consumer or a follower may read of a partition.
 
-use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use cluster::replication::Fetched;
@@ -11,9 +9,8 @@ use protocol::fetch::AbortedTransaction;
 use reactor::host;
 use storage::Error;
 use storage::disk::{Class, LocalFuture};
-use storage::log::{Durable, Log, ReadOutcome, Slices};
+use storage::log::{Log, ReadOutcome, Slices};
 
-use super::waiters::Wait;
 use super::{Partition, error_code};
 
 /// What one partition of a fetch asks for.
@@ -44,13 +41,10 @@ pub(crate) enum Reader {
     Follower,
 }
 
-impl Ask {
-    pub(crate) fn reader(&self) -> Reader {
-        match self.follower {
-            Some(_) => Reader::Follower,
-            None => Reader::Consumer { committed: self.committed },
-        }
-    }
+/// The result of a read. Only a read that needs the disk, or a log that is not open yet, costs a future.
+pub(crate) enum Outcome {
+    Now(Found),
+    Later(LocalFuture<'static, Found>),
 }
 
 /// What one partition answers.
@@ -80,6 +74,15 @@ pub(crate) struct Diverging {
     pub(crate) end_offset: i64,
 }
 
+/// Whole batches from `offset` on and below `end`; the first batch whatever its size, if `first`.
+#[derive(Clone, Copy)]
+struct Range {
+    offset: i64,
+    end: i64,
+    bytes_max: Option<usize>,
+    first: bool,
+}
+
 impl Found {
     pub(crate) fn refused(error: ErrorCode) -> Self {
         Self {
@@ -103,9 +106,21 @@ impl Found {
             high_watermark,
             last_stable_offset: log.last_stable_offset(high_watermark),
             log_start_offset: log.start_offset(),
-            end_offset: log.durable_offset(),
+            end_offset: partition.readable_end(log, Reader::Follower),
             ..Self::refused(ErrorCode::NONE)
         }
+    }
+
+    /// Whether it ends a fetch's wait even without records.
+    pub(crate) fn is_urgent(&self) -> bool {
+        self.error.is_err() || self.diverging.is_some() || self.preferred >= 0
+    }
+
+    fn with_records(self, slices: Slices, aborted: Option<Vec<AbortedTransaction>>, range: Range) -> Self {
+        // Others may have left no room for even one batch. Without them there would be one, if there is any.
+        let had_room = slices.bytes > 0 || (!range.first && range.bytes_max > Some(0));
+        let is_cut = slices.next_offset < range.end && range.offset < range.end && had_room;
+        Self { is_cut, parts: slices.parts, bytes: slices.bytes, aborted, ..self }
     }
 
     /// Up to where the partition can be read by one who asks so.
@@ -128,15 +143,6 @@ impl Partition {
         }
     }
 
-    /// Resolves when the log has gone on for a reader, who has to look what that means.
-    async fn gone_on(self: &Rc<Self>, log: &Rc<Log>, reader: Reader) -> Result<(), Error> {
-        if reader == Reader::Follower || self.is_alone() {
-            return log.durable(log.durable_offset() + 1).await;
-        }
-        let next_offset = self.high_watermark(log) + 1;
-        self.replicated(log, next_offset).await.map_err(|error| Error::Fenced(error.name().to_owned()))
-    }
-
     /// Fences callers that know another leader epoch. -1 skips the check.
     pub(crate) fn check_leader_epoch(&self, asked: i32) -> Result<(), ErrorCode> {
         match asked {
@@ -147,27 +153,6 @@ impl Partition {
         }
     }
 
-    /// What [`Self::read`] would say to one who has read everything, which is most who ask. None: ask it.
-    pub(crate) fn nothing_new(self: &Rc<Self>, ask: &Ask) -> Option<Found> {
-        let log = self.log()?;
-        if ask.near >= 0 || self.check_leader_epoch(ask.leader_epoch).is_err() {
-            return None;
-        }
-        if let Some(fetched) = ask.follower {
-            let has_all = ask.offset == log.durable_offset() && ask.offset == log.end_offset();
-            if !has_all || log.latest_epoch() != Some(ask.last_fetched_epoch) {
-                return None;
-            }
-            self.serve_follower(&log, fetched).ok()?;
-            return Some(Found::nothing(self, &log));
-        }
-        if ask.last_fetched_epoch >= 0 {
-            return None;
-        }
-        let found = Found::nothing(self, &log);
-        (ask.offset == found.end_for(ask)).then(|| Found { aborted: ask.committed.then(Vec::new), ..found })
-    }
-
     /// No more than so many bytes can be read from an offset on. Counted up to `bytes_max`.
     pub(crate) fn bytes_from(&self, offset: i64, bytes_max: usize) -> usize {
         self.log().map_or(bytes_max, |log| log.bytes_from(offset, bytes_max))
@@ -175,52 +160,87 @@ impl Partition {
 
     /// Reads whole batches from an offset; the first batch whole, whatever its size, if `first`. No limit of
     /// bytes that makes sense is none to read by.
-    pub(crate) async fn read(self: Rc<Self>, ask: Ask, bytes_max: Option<usize>, first: bool) -> Found {
-        let log = match self.opened().await {
-            Ok(log) => log,
-            Err(error) => return Found::refused(error_code(&error)),
+    pub(crate) fn read(self: &Rc<Self>, ask: Ask, bytes_max: Option<usize>, first: bool) -> Outcome {
+        let Some(log) = self.log() else {
+            return Outcome::Later(self.clone().open_and_read(ask, bytes_max, first));
         };
-        if let Err(error) = self.check_leader_epoch(ask.leader_epoch) {
-            return Found::refused(error);
+        let found = self.check_read(&log, ask).unwrap_or_else(Found::refused);
+        if found.is_urgent() {
+            return Outcome::Now(found);
         }
-        if ask.last_fetched_epoch >= 0 {
-            match diverging(&log, ask) {
-                Ok(None) => {}
-                Ok(diverging) => return Found { diverging, ..Found::nothing(&self, &log) },
-                Err(error) => return Found::refused(error),
+        let end = if ask.is_throttled { ask.offset } else { found.end_for(&ask) };
+        let range = Range { offset: ask.offset, end, bytes_max, first };
+        match read_log(&log, range) {
+            Err(error) => Outcome::Now(Found::refused(error)),
+            Ok(ReadOutcome::Now(Ok(slices))) if !ask.committed || slices.bytes == 0 => {
+                Outcome::Now(found.with_records(slices, ask.committed.then(Vec::new), range))
             }
+            Ok(reading) => {
+                Outcome::Later(Box::pin(self.clone().finish_read(log, reading, ask, range, found)))
+            }
+        }
+    }
+
+    fn open_and_read(
+        self: Rc<Self>,
+        ask: Ask,
+        bytes_max: Option<usize>,
+        first: bool,
+    ) -> LocalFuture<'static, Found> {
+        Box::pin(async move {
+            match self.opened().await.map(|_| self.read(ask, bytes_max, first)) {
+                Ok(Outcome::Now(found)) => found,
+                Ok(Outcome::Later(reading)) => reading.await,
+                Err(error) => Found::refused(error_code(&error)),
+            }
+        })
+    }
+
+    /// Everything of a response but the records.
+    fn check_read(self: &Rc<Self>, log: &Log, ask: Ask) -> Result<Found, ErrorCode> {
+        self.check_leader_epoch(ask.leader_epoch)?;
+        if ask.last_fetched_epoch >= 0
+            && let diverging @ Some(_) = diverging(log, ask)?
+        {
+            return Ok(Found { diverging, ..Found::nothing(self, log) });
         }
         // Order: what a follower has of another history says nothing.
         if let Some(fetched) = ask.follower
-            && let Err(error) = self.serve_follower(&log, fetched)
+            && let Err(error) = self.serve_follower(log, fetched)
         {
             // Kafka: who is no replica may know more than the leader, unless it names no epoch at all.
             let is_stranger = error == ErrorCode::UNKNOWN_LEADER_EPOCH && ask.leader_epoch < 0;
-            return Found::refused(if is_stranger { ErrorCode::NOT_LEADER_OR_FOLLOWER } else { error });
+            return Err(if is_stranger { ErrorCode::NOT_LEADER_OR_FOLLOWER } else { error });
         }
-        let found = Found::nothing(&self, &log);
-        if ask.near >= 0 && self.has_follower_at(ask.near, ask.offset) {
-            return Found { preferred: ask.near, ..found };
-        }
-        let end = if ask.is_throttled { ask.offset } else { found.end_for(&ask) };
+        let is_nearer = ask.near >= 0 && self.has_follower_at(ask.near, ask.offset);
+        Ok(Found { preferred: if is_nearer { ask.near } else { -1 }, ..Found::nothing(self, log) })
+    }
+
+    async fn finish_read(
+        self: Rc<Self>,
+        log: Rc<Log>,
+        reading: ReadOutcome,
+        ask: Ask,
+        range: Range,
+        found: Found,
+    ) -> Found {
         let read = async {
-            let slices = read_log(&self, &log, ask.offset, end, bytes_max, first).await?;
+            let slices = match reading {
+                ReadOutcome::Now(read) => read?,
+                ReadOutcome::Later(read) => read.await.inspect(|_| read_ahead(&log))?,
+            };
             let aborted =
-                if ask.committed { Some(aborted_in(&self, &log, ask.offset, &slices).await?) } else { None };
+                if ask.committed { Some(aborted_in(&log, ask.offset, &slices).await?) } else { None };
             Ok((slices, aborted))
         };
-        match read.await {
-            Ok((slices, aborted)) => Found {
-                // Others may have left no room for even one batch. Without them there would be one, if there is any.
-                is_cut: slices.next_offset < end && (slices.bytes > 0 || (!first && bytes_max > Some(0))),
-                parts: slices.parts,
-                bytes: slices.bytes,
-                aborted,
-                ..found
-            },
-            Err(_) if self.has_left(&log) => Box::pin(self.read(ask, bytes_max, first)).await,
-            Err(error) => Found::refused(error),
+        let error = match read.await {
+            Ok((slices, aborted)) => return found.with_records(slices, aborted, range),
+            Err(error) => self.unreadable(&log, &error).await,
+        };
+        if self.has_left(&log) {
+            return self.open_and_read(ask, range.bytes_max, range.first).await;
         }
+        Found::refused(error)
     }
 
     /// Takes in how far a broker is that follows.
@@ -250,125 +270,35 @@ impl Partition {
         }
         error_code(error)
     }
-
-    /// Resolves when there is more to read than up to `end`, or nothing any more; never if the log fails first.
-    pub(crate) fn grown_past(self: &Rc<Self>, end: i64, reader: Reader) -> Growth {
-        let partition = self.clone();
-        let Some(log) = self.log().filter(|log| self.readable_end(log, reader) <= end) else {
-            return Growth::Any(partition.grow(end, reader));
-        };
-        if reader != Reader::Follower
-            && let Some(wait) = self.next_high_watermark(&log)
-        {
-            return Growth::Replicated(wait);
-        }
-        let durable = log.durable(log.durable_offset() + 1);
-        Growth::Next { partition, log, end, reader, durable }
-    }
-
-    fn grow(self: Rc<Self>, end: i64, reader: Reader) -> LocalFuture<'static, ()> {
-        Box::pin(async move {
-            // Of a log that failed what is there is still read. One that was deleted is gone.
-            if self.until_past(end, reader).await.is_err() && self.log().is_some() {
-                std::future::pending::<()>().await;
-            }
-        })
-    }
-
-    async fn until_past(self: &Rc<Self>, end: i64, reader: Reader) -> Result<(), Error> {
-        let mut log = self.opened().await?;
-        while self.readable_end(&log, reader) <= end {
-            // A transaction is decided by its marker, and that makes the log grow, too.
-            match self.gone_on(&log, reader).await {
-                Err(_) if self.has_left(&log) => log = self.opened().await?,
-                grown => grown?,
-            }
-        }
-        Ok(())
-    }
 }
 
-/// A wait for more to read. A fetch has one for each partition, and mostly gives them up unneeded.
-pub(crate) enum Growth {
-    /// The next batch, which nearly always is it.
-    Next {
-        partition: Rc<Partition>,
-        log: Rc<Log>,
-        end: i64,
-        reader: Reader,
-        durable: Durable,
-    },
-    /// The high watermark's next move, or the end of this leadership: either is worth a look.
-    Replicated(Wait),
-    Any(LocalFuture<'static, ()>),
-}
-
-impl Future for Growth {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        if let Self::Next { partition, log, end, reader, durable } = &mut *self {
-            let grown = ready!(Pin::new(durable).poll(context));
-            if grown.is_ok() && partition.readable_end(log, *reader) > *end {
-                return Poll::Ready(());
-            }
-            // A transaction that is open, or a log that has moved or failed.
-            *self = Self::Any(partition.clone().grow(*end, *reader));
-        }
-        match &mut *self {
-            Self::Any(growing) => growing.as_mut().poll(context),
-            Self::Replicated(wait) => Pin::new(wait).poll(context).map(drop),
-            Self::Next { .. } => unreachable!("just replaced"),
-        }
-    }
-}
-
-/// Whole batches below `end`.
-async fn read_log(
-    partition: &Rc<Partition>,
-    log: &Rc<Log>,
-    offset: i64,
-    end: i64,
-    bytes_max: Option<usize>,
-    first: bool,
-) -> Result<Slices, ErrorCode> {
+fn read_log(log: &Rc<Log>, range: Range) -> Result<ReadOutcome, ErrorCode> {
+    let Range { offset, end, bytes_max, first } = range;
     if offset < log.start_offset() || offset > log.end_offset() {
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
     }
-    if offset >= end {
-        return Ok(Slices::default());
+    if offset >= end || (bytes_max == Some(0) && !first) {
+        return Ok(ReadOutcome::Now(Ok(Slices::default())));
     }
-    let bytes_max = bytes_max.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
-    if bytes_max == 0 && !first {
-        return Ok(Slices::default());
+    let reading = log.read(offset, bytes_max.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?, end, first);
+    if matches!(reading, ReadOutcome::Now(_)) {
+        read_ahead(log);
     }
-    let read = match log.read(offset, bytes_max, end, first) {
-        ReadOutcome::Now(read) => read,
-        ReadOutcome::Later(read) => read.await,
-    };
+    Ok(reading)
+}
+
+fn read_ahead(log: &Rc<Log>) {
     if let Some(ahead) = log.read_ahead() {
         host().spawn(Class::Read, ahead);
-    }
-    match read {
-        Ok(slices) => Ok(slices),
-        Err(error) => Err(partition.unreadable(log, &error).await),
     }
 }
 
 /// The aborted transactions that a reader has to leave out of what was read from `offset` on.
-async fn aborted_in(
-    partition: &Rc<Partition>,
-    log: &Rc<Log>,
-    offset: i64,
-    slices: &Slices,
-) -> Result<Vec<AbortedTransaction>, ErrorCode> {
+async fn aborted_in(log: &Rc<Log>, offset: i64, slices: &Slices) -> Result<Vec<AbortedTransaction>, Error> {
     if slices.bytes == 0 {
         return Ok(Vec::new());
     }
-    let aborted = match log.aborted_transactions(offset, slices.next_offset).await {
-        Ok(aborted) => aborted,
-        Err(error) => return Err(partition.unreadable(log, &error).await),
-    };
+    let aborted = log.aborted_transactions(offset, slices.next_offset).await?;
     Ok(aborted
         .into_iter()
         .map(|one| AbortedTransaction { producer_id: one.producer_id, first_offset: one.first_offset })
@@ -377,9 +307,15 @@ async fn aborted_in(
 
 /// Keeps the whole batches at the front that have no more bytes than that; how many bytes they have.
 pub(crate) fn keep(parts: &mut Vec<Bytes>, bytes_max: usize) -> usize {
-    let mut kept = 0;
-    while let Some(bytes) = batch_bytes(parts, kept).filter(|bytes| kept + bytes <= bytes_max) {
+    // `part` is the first one that reaches beyond `kept`, and `skipped` the bytes before it.
+    let (mut kept, mut part, mut skipped) = (0, 0, 0);
+    while let Some(bytes) =
+        batch_bytes(&parts[part..], kept - skipped).filter(|bytes| kept + bytes <= bytes_max)
+    {
         kept += bytes;
+        while let Some(next) = parts.get(part).filter(|next| skipped + next.len() <= kept) {
+            (part, skipped) = (part + 1, skipped + next.len());
+        }
     }
     let mut left = kept;
     for part in parts.iter_mut() {
@@ -401,8 +337,11 @@ fn batch_bytes(parts: &[Bytes], at: usize) -> Option<usize> {
         let taken = rest.len().min(length.len() - found);
         length[found..found + taken].copy_from_slice(&rest[..taken]);
         found += taken;
+        if found == length.len() {
+            return Some(12 + u32::from_be_bytes(length) as usize);
+        }
     }
-    (found == length.len()).then(|| 12 + u32::from_be_bytes(length) as usize)
+    None
 }
 
 /// Kafka: the caller's last epoch ends earlier here than where it wants to go on (KIP-595).

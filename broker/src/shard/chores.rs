@@ -273,7 +273,7 @@ pub(crate) fn measure(shard: &Shard) -> Snapshot {
         Value::gauge(
             "fetches_waiting",
             "Fetches, by cores asked, that wait for records",
-            shard.reads.len() as u64,
+            shard.reads.waiting() as u64,
         ),
         Value::gauge("connections", "Open connections", shard.connections.len() as u64),
         Value::gauge(

@@ -35,6 +35,7 @@ impl Shard {
         tracing::error!(%directory, "data directory has failed: its partitions are offline until the next start");
         self.on_every_core(move |shard| {
             shard.homes[at].is_offline.set(true);
+            shard.partitions.borrow().values().for_each(|partition| partition.notify_all());
             shard.groups.forget(|id| shard.home(id).is_none());
             shard.transactions.forget(|id| shard.home(id).is_none());
             Box::pin(ready(()))

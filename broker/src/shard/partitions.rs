@@ -192,7 +192,10 @@ impl Shard {
         self.partitions.borrow_mut().remove(&id);
         self.follow_nobody(id);
         self.forget_place(id);
-        partition.ok().inspect(|partition| partition.forget())
+        let partition = partition.ok()?;
+        partition.forget();
+        partition.notify_all();
+        Some(partition)
     }
 
     /// Deletes a partition that was taken out. Resolves when its folder is out of the way.

@@ -211,6 +211,7 @@ impl Shard {
 
     /// The partitions that are no more.
     fn apply_one(self: &Rc<Self>, record: &MetadataRecord, at: i64) -> Vec<Rc<Partition>> {
+        self.reads.note_record(self, record);
         // While the image still knows them.
         let gone = match record {
             MetadataRecord::RemoveTopic(removed) => {

@@ -1,338 +1,228 @@
-//! One fetch's reads, on every core that owns some of its partitions. A core that has too little for the
-//! fetch waits there for more, so that a fetch costs each core one message, however long it waits; and it
-//! goes on waiting for the client's next fetch when another core had enough first (`asked.rs`).
+//! The fetch path between cores. The work of a fetch is proportional to what changed.
+//!
+//! A [`Fetcher`] is the partition set of a fetch session, or of a connection that fetches without one
+//! (`members.rs`). It has a link to each core that owns some of them (`links.rs`), and there a watch that is
+//! subscribed to them (`watch.rs`). A fetch sends changes down the links; watches report what is ready.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
-use std::future::{Future, poll_fn};
-use std::pin::Pin;
+use std::collections::HashMap;
 use std::rc::Rc;
-use std::task::Poll;
-use std::time::Duration;
 
+use cluster::metadata::MetadataRecord;
+use foldhash::fast::FixedState;
+use protocol::error_code::ErrorCode;
 use reactor::host;
-use storage::disk::LocalFuture;
+use storage::disk::Class;
 
-use self::asked::AskedPart;
-use super::{PartitionId, Shard};
-use crate::partition::read::{Ask, Found};
-use crate::promise::{Promise, Promised, promise};
+use self::fetcher::Fetcher;
+use self::messages::{Command, FetcherId, Queue, Report};
+use super::{PartitionId, Shard, here};
+use crate::promise::begun;
 
-mod asked;
+mod client;
+pub(crate) mod fetcher;
+mod links;
 mod look;
+pub(crate) mod members;
+mod messages;
+mod watch;
 
-pub(crate) use asked::LeftWaiting;
+pub(crate) use client::LeftWaiting;
 
-/// One partition to read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Read {
-    pub(crate) id: PartitionId,
-    pub(crate) ask: Ask,
-    /// None: less than nothing is asked for, which is refused where there is something to read.
-    pub(crate) bytes_max: Option<usize>,
-    /// The end up to which the fetch knows that there is too little; -1 at first.
-    pub(crate) seen: i64,
-}
-
-impl Read {
-    fn bytes_wanted(&self, bytes_max: usize) -> usize {
-        self.bytes_max.unwrap_or(0).min(bytes_max)
-    }
-}
-
-/// When a fetch has enough.
-#[derive(Clone, Copy)]
-pub(crate) struct Goal {
-    pub(crate) bytes_min: usize,
-    pub(crate) bytes_max: usize,
-    pub(crate) deadline_ns: u64,
-}
-
-/// A part of a fetch, by the core that asks and a number of its own.
-type Part = (usize, u64);
-
-/// The parts that wait on this core, for this and other cores, and can be called off.
+/// One core's ends of the links. The maps iterate in the same order in every simulated run.
 #[derive(Default)]
-pub(crate) struct Waiting {
-    next: Cell<u64>,
-    parts: RefCell<BTreeMap<Part, Promise<()>>>,
+pub(crate) struct Reads {
+    /// Of the watches on this core.
+    commands: RefCell<HashMap<FetcherId, Rc<Queue<Command>>, FixedState>>,
+    /// Of the fetchers on this core.
+    inboxes: RefCell<HashMap<FetcherId, Rc<Inbox>, FixedState>>,
+    next_id: Cell<u64>,
+    metadata_version: Cell<u64>,
 }
 
-impl Waiting {
-    pub(crate) fn len(&self) -> usize {
-        self.parts.borrow().len()
-    }
-
-    /// For a part that this core asks for.
-    fn number(&self) -> u64 {
-        self.next.replace(self.next.get() + 1)
-    }
-}
-
-/// A part as it is known on its core, for as long as it lives; it may be given up with the connection that asked.
-struct Entry {
-    shard: Rc<Shard>,
-    part: Part,
-    called_off: Promised<()>,
-}
-
-impl Entry {
-    fn new(shard: &Rc<Shard>, part: Part) -> Self {
-        let (promise, called_off) = promise();
-        shard.reads.parts.borrow_mut().insert(part, promise);
-        Self { shard: shard.clone(), part, called_off }
-    }
-}
-
-impl Drop for Entry {
-    fn drop(&mut self) {
-        self.shard.reads.parts.borrow_mut().remove(&self.part);
-    }
-}
-
-/// What a part found of each partition it was asked for, and whether that is worth an answer.
-struct PartFound {
-    found: Vec<Found>,
-    is_enough: bool,
-}
+pub(super) type Waiting = Reads;
 
 impl Shard {
-    /// What each partition has as soon as one core's part is enough, or else at the deadline. On each core the first partition with
-    /// records gives its first batch whole: together they may have more than `bytes_max`.
-    ///
-    /// No partition is named twice.
-    pub(crate) async fn read_or_wait(
-        self: &Rc<Self>,
-        reads: &[Read],
-        goal: Goal,
-        left: &LeftWaiting,
-    ) -> Vec<Found> {
-        if reads.is_empty() {
-            return Vec::new();
-        }
-        let mut by_core: Vec<(Vec<usize>, Vec<Read>)> = vec![(Vec::new(), Vec::new()); self.cores];
-        for (at, read) in reads.iter().enumerate() {
-            let (places, reads) = &mut by_core[self.owner(read.id)];
-            places.push(at);
-            reads.push(*read);
-        }
-        let involved = by_core.iter().filter(|(places, _)| !places.is_empty()).count();
-        // No core knows what the others have: each says so as soon as it has anything.
-        let bytes_min = if involved > 1 { goal.bytes_min.min(1) } else { goal.bytes_min };
-        let all: usize = reads.iter().map(|read| read.bytes_wanted(goal.bytes_max)).sum();
-        let mut before = left.take();
-        let mut places = Vec::with_capacity(involved);
-        let mut asked = Asking(Vec::with_capacity(involved));
-        for (core, (at, reads)) in by_core.into_iter().enumerate().filter(|(_, (at, _))| !at.is_empty()) {
-            places.push(at);
-            let wanted: usize = reads.iter().map(|read| read.bytes_wanted(goal.bytes_max)).sum();
-            let goal = Goal { bytes_min, bytes_max: share(goal.bytes_max, wanted, all), ..goal };
-            asked.0.push(AskedPart::begin(self, core, reads, goal, before.remove(&core)));
-        }
-        // Of cores that the client asks no more.
-        before.into_values().for_each(AskedPart::stop);
-        let found = gather(self, &mut asked.0, goal, left).await;
-        let mut asked = std::mem::take(&mut asked.0);
-        asked.retain(|part| part.is_elsewhere());
-        left.leave(asked, host().now_ns());
-        let mut results = vec![None; reads.len()];
-        for (at, found) in places.into_iter().flatten().zip(found.into_iter().flatten()) {
-            results[at] = Some(found);
-        }
-        results.into_iter().map(|found| found.expect("each part answers for all it was asked")).collect()
-    }
-
-    /// This core's part of a fetch. It can be called off from now on, by the very next message.
-    fn read_part(
-        self: &Rc<Self>,
-        part: Part,
-        reads: Vec<Read>,
-        goal: Goal,
-    ) -> LocalFuture<'static, PartFound> {
-        let entry = Entry::new(self, part);
-        Box::pin(self.clone().read_entered(entry, reads, goal))
-    }
-
-    async fn read_entered(self: Rc<Self>, mut entry: Entry, reads: Vec<Read>, goal: Goal) -> PartFound {
-        let mut is_last = false;
-        loop {
-            let found = self.look(&reads, goal.bytes_max).await;
-            let is_enough = is_enough(&reads, &found, goal.bytes_min);
-            let left_ns = goal.deadline_ns.saturating_sub(host().now_ns());
-            if is_enough || is_last || left_ns == 0 || self.is_closing() {
-                return PartFound { found, is_enough };
-            }
-            // What is called off is looked at once more: what came meanwhile is answered too.
-            is_last = !self.grown(&found, &reads, &mut entry.called_off, Duration::from_nanos(left_ns)).await;
-        }
-    }
-
-    /// Waits until any of the partitions has more than was found; false if called off, or too late.
-    async fn grown(
-        self: &Rc<Self>,
-        found: &[Found],
-        reads: &[Read],
-        called_off: &mut Promised<()>,
-        patience: Duration,
-    ) -> bool {
-        let mut growing = Vec::with_capacity(reads.len());
-        for (read, found) in reads.iter().zip(found) {
-            match self.partition(read.id) {
-                Ok(partition) => {
-                    let end = found.end_for(&read.ask).max(read.seen);
-                    growing.push(partition.grown_past(end, read.ask.reader()));
-                }
-                // Gone meanwhile: the fetch has something to say.
-                Err(_) => return true,
-            }
-        }
-        let mut over = host().sleep(patience);
-        poll_fn(|context| {
-            if growing.iter_mut().any(|one| Pin::new(one).poll(context).is_ready()) {
-                return Poll::Ready(true);
-            }
-            let ended =
-                Pin::new(&mut *called_off).poll(context).is_ready() || over.as_mut().poll(context).is_ready();
-            if ended { Poll::Ready(false) } else { Poll::Pending }
-        })
-        .await
-    }
-
-    /// The core closes: who waits is answered with what there is.
     pub(super) fn call_off_all(&self) {
-        for (_, promise) in self.reads.parts.take() {
-            promise.fulfil(());
-        }
-    }
-
-    fn call_off(&self, part: Part) {
-        let waiting = self.reads.parts.borrow_mut().remove(&part);
-        if let Some(promise) = waiting {
-            promise.fulfil(());
-        }
+        self.reads.wake_all();
     }
 }
 
-/// The parts of a fetch under way. A fetch may be given up with its connection; then so are they, since how long they
-/// would wait is the client's to say.
-struct Asking(Vec<AskedPart>);
-
-impl Drop for Asking {
-    fn drop(&mut self) {
-        self.0.iter().for_each(AskedPart::call_off);
-    }
+/// Reports for one fetcher.
+#[derive(Default)]
+struct Inbox {
+    reports: Queue<Report>,
+    /// The number of cores that the current fetch reads from; None between fetches.
+    cores_in_use: Cell<Option<usize>>,
 }
 
-/// What one core may read for a fetch, of which it was asked for a part. If all of them read what one answer holds, disks would be
-/// asked again and again for what did not fit. As long as that is little, answers are as full as they can be.
-fn share(bytes_max: usize, wanted: usize, all: usize) -> usize {
-    if all <= bytes_max {
-        return bytes_max;
+impl Reads {
+    /// Fetches in progress, each counted once per core that it reads from.
+    pub(crate) fn waiting(&self) -> usize {
+        self.inboxes.borrow().values().filter_map(|inbox| inbox.cores_in_use.get()).sum()
     }
-    let share = bytes_max as u128 * wanted as u128 / all as u128;
-    usize::try_from(share).expect("a part of it").max(SHARE_MIN).min(bytes_max)
-}
 
-/// One large read.
-const SHARE_MIN: usize = 1 << 20;
-
-/// Whether a part has something to answer: an error, or records enough, of which some are new.
-fn is_enough(reads: &[Read], found: &[Found], bytes_min: usize) -> bool {
-    let says_more = |found: &Found| found.error.is_err() || found.diverging.is_some() || found.preferred >= 0;
-    if found.iter().any(says_more) {
-        return true;
+    /// Changes with every record that can affect authorization, or where a partition is read.
+    pub(crate) fn metadata_version(&self) -> u64 {
+        self.metadata_version.get()
     }
-    has_enough(found, bytes_min)
-        && reads.iter().zip(found).any(|(read, found)| found.end_for(&read.ask) > read.seen)
-}
 
-/// Kafka: who reads what is long there does not wait, however much is asked for at least.
-pub(crate) fn has_enough(found: &[Found], bytes_min: usize) -> bool {
-    let bytes: usize = found.iter().map(|found| found.bytes).sum();
-    bytes >= bytes_min || found.iter().any(|found| found.is_cut)
-}
-
-/// What each part found, as soon as one has enough or the time is over. Of the others those on other cores go
-/// on waiting if it is known that there was nothing; the rest is called off and looked at once more.
-async fn gather(
-    shard: &Rc<Shard>,
-    asked: &mut [AskedPart],
-    goal: Goal,
-    left: &LeftWaiting,
-) -> Vec<Vec<Found>> {
-    let mut found: Vec<Option<Vec<Found>>> = vec![None; asked.len()];
-    let mut has_waited = false;
-    while let Some((at, answered)) = first(asked, &mut has_waited, left).await {
-        let is_over = answered.is_enough || host().now_ns() >= goal.deadline_ns || shard.is_closing();
-        if is_over {
-            found[at] = Some(answered.found);
-            break;
-        }
-        // It had begun to wait for an earlier fetch, whose time is over.
-        asked[at].ask(shard, goal);
-    }
-    for (part, found) in asked.iter_mut().zip(&mut found).filter(|(_, found)| found.is_none()) {
-        *found = match poll_once(part).await {
-            Some(answered) => Some(answered.found),
-            None => part.nothing_new(has_waited),
-        };
-        if found.is_none() {
-            part.call_off();
-        }
-    }
-    let mut all = Vec::with_capacity(found.len());
-    for (part, found) in asked.iter_mut().zip(found) {
-        all.push(match found {
-            Some(found) => found,
-            None => poll_fn(|context| part.poll(context)).await.found,
-        });
-    }
-    all
-}
-
-/// What has come already.
-async fn poll_once(part: &mut AskedPart) -> Option<PartFound> {
-    poll_fn(|context| match part.poll(context) {
-        Poll::Ready(found) => Poll::Ready(Some(found)),
-        Poll::Pending => Poll::Ready(None),
-    })
-    .await
-}
-
-/// The first part that has ended, and its place; notes if it had to be waited for. None: the client is gone.
-async fn first(
-    asked: &mut [AskedPart],
-    has_waited: &mut bool,
-    left: &LeftWaiting,
-) -> Option<(usize, PartFound)> {
-    poll_fn(|context| {
-        for (at, part) in asked.iter_mut().enumerate() {
-            if let Poll::Ready(found) = part.poll(context) {
-                return Poll::Ready(Some((at, found)));
+    /// Call for each record that is applied to this core's image.
+    pub(super) fn note_record(&self, shard: &Shard, record: &MetadataRecord) {
+        let changed = match record {
+            // A controller quorum writes the first twice a second.
+            MetadataRecord::NoOp(_) | MetadataRecord::ProducerIds(_) => return,
+            MetadataRecord::Partition(it) => Some(PartitionId { topic: it.topic_id, index: it.partition_id }),
+            MetadataRecord::PartitionChange(it) => {
+                Some(PartitionId { topic: it.topic_id, index: it.partition_id })
             }
+            MetadataRecord::EndTransaction(_) => {
+                shard.partitions.borrow().values().for_each(|partition| partition.notify_all());
+                None
+            }
+            _ => None,
+        };
+        self.metadata_version.set(self.metadata_version.get() + 1);
+        if let Some(partition) = changed.and_then(|id| shard.partitions.borrow().get(&id).cloned()) {
+            partition.notify_all();
         }
-        if left.poll_gone(context) {
-            return Poll::Ready(None);
+    }
+
+    /// The core is closing: waiting fetches respond with what they have.
+    pub(super) fn wake_all(&self) {
+        self.inboxes.borrow().values().for_each(|inbox| inbox.reports.wake());
+    }
+
+    fn new_fetcher(&self, shard: &Shard) -> Box<Fetcher> {
+        let id = FetcherId { core: shard.core, number: self.next_id.replace(self.next_id.get() + 1) };
+        Box::new(Fetcher::new(id, shard.cores))
+    }
+
+    /// Also says whether it is new: then reports may have been lost.
+    fn inbox(&self, id: FetcherId) -> (Rc<Inbox>, bool) {
+        let mut inboxes = self.inboxes.borrow_mut();
+        let is_new = !inboxes.contains_key(&id);
+        (inboxes.entry(id).or_default().clone(), is_new)
+    }
+
+    /// The fetcher leaves this core.
+    fn detach(&self, id: FetcherId) {
+        self.inboxes.borrow_mut().remove(&id);
+    }
+
+    fn deliver_report(&self, id: FetcherId, mut report: Report) {
+        let Some(inbox) = self.inboxes.borrow().get(&id).cloned() else { return };
+        if inbox.cores_in_use.get().is_none() {
+            // No records are held between fetches: they may be deleted before the next one.
+            report.found = None;
         }
-        *has_waited = true;
-        Poll::Pending
-    })
-    .await
+        inbox.reports.push(report);
+    }
+
+    fn deliver_command(&self, shard: &Rc<Shard>, id: FetcherId, command: Command) {
+        let mut watches = self.commands.borrow_mut();
+        let commands = match command {
+            Command::Read(_) => {
+                let start = || {
+                    let commands = Rc::<Queue<Command>>::default();
+                    host().spawn(Class::Append, Box::pin(watch::run(shard.clone(), id, commands.clone())));
+                    commands
+                };
+                Some(watches.entry(id).or_insert_with(start).clone())
+            }
+            Command::Arm { .. } => watches.get(&id).cloned(),
+            Command::Close => watches.remove(&id),
+        };
+        if let Some(commands) = commands {
+            commands.push(command);
+        }
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn send_command(shard: &Rc<Shard>, core: usize, id: FetcherId, command: Command) {
+    if core == shard.core {
+        return shard.reads.deliver_command(shard, id, command);
+    }
+    shard.metrics.hops.add(1);
+    let deliver = move || {
+        let shard = here();
+        shard.reads.deliver_command(&shard, id, command);
+    };
+    host().send(core, Box::new(deliver));
+}
 
-    #[test]
-    fn cores_read_no_more_than_an_answer_holds_unless_that_is_little() {
-        const MIB: usize = 1 << 20;
-        assert_eq!(share(50 * MIB, 8 * MIB, 16 * MIB), 50 * MIB, "all of it fits");
-        assert_eq!(
-            [share(8 * MIB, 12 * MIB, 16 * MIB), share(8 * MIB, 4 * MIB, 16 * MIB)],
-            [6 * MIB, 2 * MIB]
-        );
-        assert_eq!(share(1000, 1000, 2000), 1000);
-        assert_eq!(share(i32::MAX as usize, usize::MAX / 2, usize::MAX), i32::MAX as usize / 2);
+fn send_report(shard: &Shard, core: usize, id: FetcherId, report: Report) {
+    if core == shard.core {
+        return shard.reads.deliver_report(id, report);
+    }
+    host().send(core, Box::new(move || here().reads.deliver_report(id, report)));
+}
+
+/// A fetcher outside the session cache. Dropping it releases its subscriptions on all cores.
+pub(crate) struct Lease {
+    shard: Rc<Shard>,
+    /// None once it is back in the cache.
+    fetcher: Option<Box<Fetcher>>,
+}
+
+impl Lease {
+    pub(crate) fn new(shard: &Rc<Shard>) -> Self {
+        Self::of(shard, shard.reads.new_fetcher(shard))
+    }
+
+    fn of(shard: &Rc<Shard>, fetcher: Box<Fetcher>) -> Self {
+        Self { shard: shard.clone(), fetcher: Some(fetcher) }
+    }
+
+    /// Takes a session's fetcher out of the cache on its `home` core, for one fetch.
+    pub(crate) async fn take(shard: &Rc<Shard>, home: usize, session_id: i32) -> Result<Self, ErrorCode> {
+        if home == shard.core {
+            return shard.sessions.borrow_mut().take(session_id).map(|fetcher| Self::of(shard, fetcher));
+        }
+        let taking = shard.on(home, move |home| {
+            let taken = home.sessions.borrow_mut().take(session_id);
+            Box::pin(std::future::ready(taken.inspect(|fetcher| home.reads.detach(fetcher.id))))
+        });
+        let shard = shard.clone();
+        // A task of its own, so that the fetcher is released even if the fetch is dropped meanwhile.
+        begun(async move { taking.await.map(|fetcher| Self::of(&shard, fetcher)) }).await
+    }
+
+    /// Returns the fetcher to its session, or releases it if that was closed or evicted meanwhile.
+    pub(crate) async fn put_back(mut self, home: usize, session_id: i32) {
+        let fetcher = self.fetcher.take().expect("a lease has its fetcher until it is put back");
+        let id = fetcher.id;
+        let put_back = move |home: &Rc<Shard>| {
+            let refused = home.sessions.borrow_mut().put_back(session_id, fetcher);
+            release(home, refused);
+        };
+        if home == self.shard.core {
+            return put_back(&self.shard);
+        }
+        self.shard.reads.detach(id);
+        let putting = self.shard.on(home, move |home| {
+            put_back(home);
+            Box::pin(std::future::ready(()))
+        });
+        putting.await;
+    }
+
+    pub(crate) fn fetcher(&mut self) -> &mut Fetcher {
+        self.fetcher.as_mut().expect("a lease has its fetcher until it is put back")
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        release(&self.shard, self.fetcher.take());
+    }
+}
+
+/// Ends the watches of a fetcher whose session was closed or evicted, and with them its subscriptions.
+pub(crate) fn release(shard: &Rc<Shard>, fetcher: Option<Box<Fetcher>>) {
+    let Some(fetcher) = fetcher else { return };
+    shard.reads.detach(fetcher.id);
+    for core in fetcher.watched_cores() {
+        send_command(shard, core, fetcher.id, Command::Close);
     }
 }

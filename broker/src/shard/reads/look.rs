@@ -1,100 +1,91 @@
-//! What the partitions of one core have for a fetch right now.
+//! One pass over some partitions of a core, within a budget of bytes. Disk reads run concurrently.
 
 use std::future::poll_fn;
-use std::rc::Rc;
 use std::task::Poll;
 
+use protocol::error_code::ErrorCode;
 use storage::disk::LocalFuture;
 
-use super::Read;
-use crate::partition::read::Found;
-use crate::shard::Shard;
+use super::messages::Slot;
+use crate::partition::read::{Ask, Found, Outcome};
+use crate::partition::subscribers::Subscription;
 
-impl Shard {
-    /// What each partition has, within the budget of bytes. Disks are asked for all of it together: beside a load of writes
-    /// each answer takes its time.
-    pub(super) async fn look(self: &Rc<Self>, reads: &[Read], bytes_max: usize) -> Vec<Found> {
-        let found = self.read(reads, bytes_max, READS_MAX).await;
-        // Those in front might have had something, and had not: then a large batch behind them is still to be had.
-        if found.iter().any(|one| one.bytes > 0) || !found.iter().any(|one| one.is_cut) {
-            return found;
-        }
-        self.read(reads, bytes_max, 1).await
-    }
+/// Of one fetch on one core: each holds memory for what it reads, however little is asked for.
+pub(super) const READS_MAX: usize = 16;
 
-    /// The first partition with records gives its first batch whole. Which one that is, is certain with one `at_once`.
-    async fn read(self: &Rc<Self>, reads: &[Read], bytes_max: usize, at_once: usize) -> Vec<Found> {
-        let mut running = Running { reading: Vec::new(), left: bytes_max };
-        let mut found = Vec::with_capacity(reads.len());
-        for (at, read) in reads.iter().enumerate() {
-            running.until_fewer_than(at_once, &mut found).await;
-            let partition = match self.partition(read.id) {
-                Ok(partition) => partition,
-                Err(error) => {
-                    found.push(Some(Found::refused(error)));
-                    continue;
-                }
-            };
-            if let Some(nothing) = partition.nothing_new(&read.ask) {
-                found.push(Some(nothing));
-                continue;
-            }
-            let limit = read.bytes_max.map(|bytes| bytes.min(running.left));
-            let mut reading: LocalFuture<'static, Found> =
-                Box::pin(partition.clone().read(read.ask, limit, running.left == bytes_max));
-            found.push(match poll_fn(|context| Poll::Ready(reading.as_mut().poll(context))).await {
-                Poll::Ready(one) => {
-                    running.left = running.left.saturating_sub(one.bytes);
-                    Some(one)
-                }
-                Poll::Pending => {
-                    // It is not known yet how much that will be.
-                    let reserved = partition.bytes_from(read.ask.offset, limit.unwrap_or(0));
-                    running.left -= reserved;
-                    running.reading.push(Reading { at, reserved, reading });
-                    None
-                }
-            });
-        }
-        running.until_fewer_than(1, &mut found).await;
-        found.into_iter().map(|one| one.expect("each has ended")).collect()
-    }
+pub(super) struct Look {
+    found: Vec<(Slot, Found)>,
+    running: Vec<Running>,
+    bytes_max: usize,
+    bytes_left: usize,
 }
 
-/// Reads under way, and what they leave of the budget.
 struct Running {
-    reading: Vec<Reading>,
-    left: usize,
-}
-
-struct Reading {
-    /// Its place among those asked.
+    /// Its index in [`Look::found`].
     at: usize,
     reserved: usize,
     reading: LocalFuture<'static, Found>,
 }
 
-impl Running {
-    async fn until_fewer_than(&mut self, count: usize, found: &mut [Option<Found>]) {
-        if self.reading.len() < count {
+impl Look {
+    pub(super) fn new(bytes_max: usize, partitions: usize) -> Self {
+        Self { found: Vec::with_capacity(partitions), running: Vec::new(), bytes_max, bytes_left: bytes_max }
+    }
+
+    pub(super) fn refuse(&mut self, slot: Slot, error: ErrorCode) {
+        self.found.push((slot, Found::refused(error)));
+    }
+
+    /// Starts a read, and never waits. The first partition with records returns its first batch whole.
+    pub(super) async fn read(
+        &mut self,
+        slot: Slot,
+        subscription: &Subscription,
+        ask: Ask,
+        bytes_max: Option<usize>,
+    ) {
+        let (partition, limit) =
+            (subscription.partition(), bytes_max.map(|bytes| bytes.min(self.bytes_left)));
+        let outcome = partition.read(ask, limit, self.bytes_left == self.bytes_max);
+        // Order: after the read, which may move the high watermark and reports that, and before any wait.
+        subscription.arm();
+        let found = match outcome {
+            Outcome::Now(found) => found,
+            Outcome::Later(mut reading) => {
+                match poll_fn(|context| Poll::Ready(reading.as_mut().poll(context))).await {
+                    Poll::Ready(found) => found,
+                    Poll::Pending => {
+                        let reserved = partition.bytes_from(ask.offset, limit.unwrap_or(0));
+                        self.bytes_left -= reserved;
+                        self.running.push(Running { at: self.found.len(), reserved, reading });
+                        Found::refused(ErrorCode::NONE)
+                    }
+                }
+            }
+        };
+        self.bytes_left = self.bytes_left.saturating_sub(found.bytes);
+        self.found.push((slot, found));
+    }
+
+    pub(super) async fn until_fewer_than(&mut self, count: usize) {
+        if self.running.len() < count {
             return;
         }
         poll_fn(|context| {
-            self.reading.retain_mut(|Reading { at, reserved, reading }| {
-                match reading.as_mut().poll(context) {
-                    Poll::Ready(one) => {
-                        self.left = (self.left + *reserved).saturating_sub(one.bytes);
-                        found[*at] = Some(one);
-                        false
-                    }
-                    Poll::Pending => true,
-                }
+            self.running.retain_mut(|Running { at, reserved, reading }| {
+                let Poll::Ready(found) = reading.as_mut().poll(context) else { return true };
+                self.bytes_left = (self.bytes_left + *reserved).saturating_sub(found.bytes);
+                self.found[*at].1 = found;
+                false
             });
-            if self.reading.len() < count { Poll::Ready(()) } else { Poll::Pending }
+            if self.running.len() < count { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
     }
-}
 
-/// Of one fetch on one core: each holds memory for what it reads, however little is asked for.
-const READS_MAX: usize = 16;
+    /// The results, in the order of the calls.
+    pub(super) async fn finish(mut self) -> Vec<(Slot, Found)> {
+        self.until_fewer_than(1).await;
+        self.found
+    }
+}

@@ -1,0 +1,188 @@
+//! Writes Fetch responses.
+
+use std::collections::BTreeMap;
+
+use bytes::{Bytes, BytesMut};
+use cluster::metadata::Image;
+use protocol::error_code::ErrorCode;
+use protocol::fetch::{EpochEndOffset, FetchAnswer, FetchRequestView};
+use protocol::leader_hint::NodeEndpoint;
+use protocol::primitives::EncodeError;
+
+use crate::api::{Caller, Header, Reply, Response};
+use crate::partition::read::Found;
+use crate::shard::Shard;
+use crate::shard::reads::members::Members;
+
+/// No partitions: the session cannot serve the request, or the client has to wait.
+pub(super) fn empty(
+    shard: &Shard,
+    header: &Header,
+    error: ErrorCode,
+    session_id: i32,
+    throttle_time_ms: i32,
+) -> Reply {
+    let mut writer = shard.fetch_writer.borrow_mut();
+    let mut parts = Vec::new();
+    let written = writer
+        .begin(header.version, header.correlation_id, throttle_time_ms, error, session_id, 0)
+        .and_then(|()| writer.finish(&[], &mut parts));
+    written.map_or_else(|error| header.unanswerable(&error), |()| Reply::Now(Response { parts }))
+}
+
+/// The request makes no sense: an error for all of it, and before version 13 for each partition as it was asked.
+pub(super) fn refused_whole(shard: &Shard, header: &Header, asked: &FetchRequestView<'_>) -> Reply {
+    let error = ErrorCode::UNKNOWN_SERVER_ERROR;
+    let mut writer = shard.fetch_writer.borrow_mut();
+    let mut write = || {
+        let topic_count = if header.version < 13 { asked.topics().count() } else { 0 };
+        let (version, correlation_id) = (header.version, header.correlation_id);
+        writer.begin(version, correlation_id, 0, error, asked.session_id, topic_count)?;
+        for topic in asked.topics().take(topic_count) {
+            writer.topic(topic.key, topic.partitions.clone().count())?;
+            for partition in topic.partitions {
+                writer.partition(&FetchAnswer::error(partition.index, error), Vec::new())?;
+            }
+        }
+        let mut parts = Vec::new();
+        writer.finish(&[], &mut parts)?;
+        Ok(parts)
+    };
+    write().map_or_else(|error| header.unanswerable(&error), |parts| Reply::Now(Response { parts }))
+}
+
+/// A `caller` is told where to find the leaders of what is not led here; Kafka tells consumers only.
+pub(super) fn partitions(
+    shard: &Shard,
+    caller: Option<&Caller>,
+    header: &Header,
+    session_id: i32,
+    members: &mut Members,
+) -> Reply {
+    shard.metrics.fetched_bytes.add(members.bytes() as u64);
+    match write(shard, caller, header, session_id, members) {
+        Ok(parts) => Reply::Now(Response { parts: coalesce(parts) }),
+        Err(error) => header.unanswerable(&error),
+    }
+}
+
+fn write(
+    shard: &Shard,
+    caller: Option<&Caller>,
+    header: &Header,
+    session_id: i32,
+    members: &mut Members,
+) -> Result<Vec<Bytes>, EncodeError> {
+    let (mut writer, image) = (shard.fetch_writer.borrow_mut(), shard.image.borrow());
+    let topics = topic_runs(members);
+    writer.begin(header.version, header.correlation_id, 0, ErrorCode::NONE, session_id, topics.len())?;
+    let (mut nodes, mut first) = (BTreeMap::new(), 0);
+    for count in topics {
+        for at in first..first + count {
+            let (key, found) = members.response_at(at);
+            if at == first {
+                writer.topic(key.topic.key(), count)?;
+            }
+            let leads = leads_elsewhere(found.error).then(|| shard.leader(key.topic.key(), key.partition));
+            let leader = leads.flatten().filter(|_| header.version >= LEADERS_FROM);
+            if let (Some(leader), Some(caller)) = (leader, caller) {
+                nodes.extend(endpoint(&image, caller, leader.leader_id).map(|node| (node.node_id, node)));
+            }
+            let parts = std::mem::take(&mut found.parts);
+            let said = FetchAnswer { current_leader: leader, ..partition_answer(key.partition, found) };
+            writer.partition(&said, parts)?;
+        }
+        first += count;
+    }
+    let nodes: Vec<_> = nodes.into_values().collect();
+    let mut parts = Vec::new();
+    writer.finish(&nodes, &mut parts)?;
+    Ok(parts)
+}
+
+/// The lengths of the runs of partitions of one topic.
+fn topic_runs(members: &Members) -> Vec<usize> {
+    let (mut runs, mut last) = (Vec::new(), None);
+    for key in members.response_keys() {
+        match runs.last_mut() {
+            Some(count) if last == Some(&key.topic) => *count += 1,
+            _ => runs.push(1),
+        }
+        last = Some(&key.topic);
+    }
+    runs
+}
+
+/// A response of at most so many slices is sent as it is.
+const SLICES_MAX: usize = 32;
+/// A smaller slice costs less to copy than its share of a system call.
+const SLICE_BYTES_MIN: usize = 2 << 10;
+
+/// Joins each run of small slices, such as partition headers and small batches from a log's tail.
+fn coalesce(parts: Vec<Bytes>) -> Vec<Bytes> {
+    if parts.len() <= SLICES_MAX {
+        return parts;
+    }
+    let is_small = |part: &Bytes| part.len() < SLICE_BYTES_MIN;
+    let mut run = BytesMut::with_capacity(parts.iter().filter(|part| is_small(part)).map(Bytes::len).sum());
+    let mut joined = Vec::new();
+    for part in parts {
+        if is_small(&part) {
+            run.extend_from_slice(&part);
+            continue;
+        }
+        joined.extend((!run.is_empty()).then(|| run.split().freeze()));
+        joined.push(part);
+    }
+    joined.extend((!run.is_empty()).then(|| run.freeze()));
+    joined
+}
+
+/// The first version that tells who leads instead (KIP-951).
+const LEADERS_FROM: i16 = 16;
+
+fn leads_elsewhere(error: ErrorCode) -> bool {
+    matches!(error, ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH)
+}
+
+fn endpoint<'a>(image: &'a Image, caller: &Caller, id: i32) -> Option<NodeEndpoint<'a>> {
+    let broker = image.brokers.get(&id).filter(|broker| !broker.is_fenced)?;
+    let endpoint = broker.endpoint(&caller.listener)?;
+    Some(NodeEndpoint {
+        node_id: id,
+        host: &endpoint.host,
+        port: endpoint.port.into(),
+        rack: broker.rack.as_deref(),
+    })
+}
+
+fn partition_answer(index: i32, found: &Found) -> FetchAnswer<'_> {
+    FetchAnswer {
+        error_code: found.error,
+        high_watermark: found.high_watermark,
+        last_stable_offset: found.last_stable_offset,
+        log_start_offset: found.log_start_offset,
+        diverging_epoch: found
+            .diverging
+            .map(|it| EpochEndOffset { epoch: it.epoch, end_offset: it.end_offset }),
+        preferred_read_replica: found.preferred,
+        // Kafka: an empty list where nothing was to be read, null where the log itself refused.
+        aborted_transactions: found.aborted.as_deref(),
+        ..FetchAnswer::error(index, found.error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_slices_are_joined_and_large_ones_are_not_copied() {
+        let large = Bytes::from(vec![255; SLICE_BYTES_MIN]);
+        let mut parts: Vec<_> = (0..200).map(|byte| Bytes::from(vec![byte; 100])).collect();
+        parts.insert(150, large.clone());
+        let joined = coalesce(parts.clone());
+        assert_eq!((joined.len(), joined[1].as_ptr()), (3, large.as_ptr()));
+        assert_eq!(joined.concat(), parts.concat());
+    }
+}

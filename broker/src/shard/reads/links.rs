@@ -1,0 +1,114 @@
+//! What a fetcher knows of its watch on each core, and the changes that it has yet to send there.
+
+use super::messages::{Changes, Read, Slot};
+use crate::shard::placement::owner;
+
+/// Indexed by core.
+#[derive(Debug)]
+pub(super) struct Links(pub(super) Vec<Link>);
+
+#[derive(Debug, Default)]
+pub(super) struct Link {
+    pub(super) changes: Changes,
+    pub(super) partitions: usize,
+    /// The sum of its partitions' limits.
+    pub(super) bytes_wanted: u64,
+    /// Of the last command; 0 while there is no watch.
+    pub(super) sequence: u64,
+    /// The budget of the last command.
+    pub(super) bytes_max: usize,
+    pub(super) state: LinkState,
+    /// The core has read its partitions since the current fetch began.
+    pub(super) is_fresh: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum LinkState {
+    /// The watch may have pending partitions, and sends nothing before the next command.
+    #[default]
+    Pending,
+    /// As `Pending`, but it pushes the next change.
+    Armed,
+    /// It has nothing pending and pushes the next change, so a fetch need not send it anything.
+    Idle,
+    /// Its reply is due.
+    Reading,
+}
+
+impl Links {
+    pub(super) fn new(cores: usize) -> Self {
+        Self((0..cores).map(|_| Link::default()).collect())
+    }
+
+    /// Replaces what is read for a slot.
+    pub(super) fn replace(&mut self, slot: Slot, before: Option<Read>, now: Option<Read>, order: u64) {
+        if before == now {
+            return;
+        }
+        if let Some(before) = before {
+            let link = self.of(&before);
+            link.partitions -= 1;
+            link.bytes_wanted -= before.bytes_max.unwrap_or(0) as u64;
+            if now.is_none_or(|now| now.id != before.id) {
+                link.changes.reads.push((slot, None));
+            }
+        }
+        if let Some(now) = now {
+            let link = self.of(&now);
+            link.partitions += 1;
+            link.bytes_wanted += now.bytes_max.unwrap_or(0) as u64;
+            link.changes.reads.push((slot, Some((now, order))));
+        }
+    }
+
+    /// Goes with the link's next command, and is no reason for one.
+    pub(super) fn reorder(&mut self, slot: Slot, read: Option<&Read>, order: u64) {
+        if let Some(read) = read {
+            self.of(read).changes.orders.push((slot, order));
+        }
+    }
+
+    /// Every partition is about to get a new position.
+    pub(super) fn clear_orders(&mut self) {
+        self.0.iter_mut().for_each(|link| link.changes.orders.clear());
+    }
+
+    /// A core's budget for a response of `bytes_max`. If each core read a whole response, disks would be read
+    /// again and again for what did not fit. As long as that is little, responses are as full as they can be.
+    pub(super) fn share(&self, core: usize, bytes_max: usize) -> usize {
+        share(bytes_max, self.0[core].bytes_wanted, self.0.iter().map(|link| link.bytes_wanted).sum())
+    }
+
+    fn of(&mut self, read: &Read) -> &mut Link {
+        let core = owner(read.id, self.0.len());
+        &mut self.0[core]
+    }
+}
+
+fn share(bytes_max: usize, wanted: u64, all: u64) -> usize {
+    if all <= bytes_max as u64 {
+        return bytes_max;
+    }
+    let share = bytes_max as u128 * u128::from(wanted) / u128::from(all);
+    usize::try_from(share).expect("a part of it").max(SHARE_MIN).min(bytes_max)
+}
+
+/// One large read.
+const SHARE_MIN: usize = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cores_read_no_more_than_an_answer_holds_unless_that_is_little() {
+        const MIB: usize = 1 << 20;
+        assert_eq!(share(50 * MIB, 8 << 20, 16 << 20), 50 * MIB, "all of it fits");
+        assert_eq!(
+            [share(8 * MIB, 12 << 20, 16 << 20), share(8 * MIB, 4 << 20, 16 << 20)],
+            [6 * MIB, 2 * MIB]
+        );
+        assert_eq!(share(1000, 1000, 2000), 1000);
+        assert_eq!(share(i32::MAX as usize, u64::MAX / 2, u64::MAX), i32::MAX as usize / 2);
+    }
+}

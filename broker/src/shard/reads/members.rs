@@ -1,0 +1,422 @@
+//! A fetcher's partitions: what the client wants of each, what was last found, and what it was told.
+//!
+//! An incremental fetch touches only the members on the `changed` list. Nothing here does I/O.
+
+use std::sync::Arc;
+
+use cluster::replication::Fetched;
+use foldhash::HashMap;
+use protocol::error_code::ErrorCode;
+use protocol::fetch::{FetchPartition, FetchRequestView};
+use protocol::ids::Uuid;
+use protocol::topic_key::TopicKey;
+
+use super::links::Links;
+use super::messages::{Read, Slot};
+use crate::partition::read::{Ask, Found, keep};
+use crate::shard::PartitionId;
+
+/// A topic as the client calls it: by name to version 12, by id from 13.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum TopicRef {
+    Name(Arc<str>),
+    Id(Uuid),
+}
+
+impl TopicRef {
+    fn of(key: TopicKey<'_>) -> Self {
+        match key {
+            TopicKey::Id(id) => Self::Id(id),
+            TopicKey::Name(name) => Self::Name(Arc::from(String::from_utf8_lossy(name))),
+        }
+    }
+
+    pub(crate) fn key(&self) -> TopicKey<'_> {
+        match self {
+            Self::Id(id) => TopicKey::Id(*id),
+            Self::Name(name) => TopicKey::Name(name.as_bytes()),
+        }
+    }
+}
+
+/// One partition of a fetch.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Key {
+    pub(crate) topic: TopicRef,
+    pub(crate) partition: i32,
+}
+
+/// Where a partition is read, as far as the metadata and the caller's rights decide it.
+#[derive(Clone, Copy)]
+pub(crate) struct Route {
+    pub(crate) id: PartitionId,
+    /// Another broker whose replica is nearer to the client; -1 for none.
+    pub(crate) near: i32,
+}
+
+/// Why a partition is not read.
+#[derive(Clone, Copy)]
+pub(crate) enum Refusal {
+    /// It is unknown, or the caller may not read it.
+    Hidden(ErrorCode),
+    /// The request's version cannot read from a follower.
+    NotLeader,
+}
+
+/// What a request says for all of its partitions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Mode {
+    pub(crate) committed: bool,
+    /// A broker with a replica, and the epoch of its registration.
+    pub(crate) follower: Option<(i32, i64)>,
+    /// Kafka: with a negative `max_bytes` the first partition is refused, and the rest go on with 0.
+    pub(crate) refuses_first: bool,
+}
+
+/// High watermark and log start offset when the client was told nothing that it could rely on.
+const UNTOLD: [i64; 2] = [-1; 2];
+
+#[derive(Debug)]
+struct Member {
+    key: Key,
+    wanted: FetchPartition,
+    /// Its position in the order of service.
+    order: u64,
+    /// What its watch reads. None: it is new or refused, and on the `changed` list.
+    read: Option<Read>,
+    /// The latest result. It has records only during a fetch.
+    found: Found,
+    told: [i64; 2],
+    /// Its topic id stood for a topic at some time in the session.
+    was_known: bool,
+    is_changed: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Members {
+    /// Indexed by slot, including the free ones.
+    members: Vec<Member>,
+    free: Vec<Slot>,
+    slots: HashMap<Key, Slot>,
+    /// Those that the request named or a watch reported, and those that are refused.
+    changed: Vec<Slot>,
+    /// The partitions of the response, in order.
+    response: Vec<Slot>,
+    next_order: u64,
+    pub(super) links: Links,
+}
+
+impl Members {
+    pub(super) fn new(cores: usize) -> Self {
+        let (members, free, slots, changed, response) = Default::default();
+        Self { members, free, slots, changed, response, next_order: 0, links: Links::new(cores) }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.slots.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
+    /// The members that the current fetch has touched so far.
+    pub(super) fn changed_len(&self) -> usize {
+        self.changed.len()
+    }
+
+    /// Takes in a full request. Kafka: a partition named twice has the first position and the last values.
+    pub(crate) fn replace_all(&mut self, request: &FetchRequestView<'_>) {
+        let first_order = self.next_order;
+        self.response.clear();
+        self.links.clear_orders();
+        for topic in request.topics() {
+            let mut key = Key { topic: TopicRef::of(topic.key), partition: 0 };
+            for wanted in topic.partitions {
+                key.partition = wanted.index;
+                let next_order = self.next_order;
+                let slot = self.upsert(&key, wanted);
+                if self.members[slot as usize].order < first_order {
+                    self.move_to_back(slot);
+                }
+                if self.next_order > next_order {
+                    self.response.push(slot);
+                }
+            }
+        }
+        if self.response.len() < self.len() {
+            let mut unnamed: Vec<_> = self.slots.values().copied().collect();
+            unnamed.retain(|slot| self.members[*slot as usize].order < first_order);
+            // The map's order is random, and a simulated run must repeat.
+            unnamed.sort_unstable();
+            self.remove(unnamed);
+        }
+    }
+
+    /// Takes in an incremental request.
+    pub(crate) fn update(&mut self, request: &FetchRequestView<'_>) {
+        for topic in request.topics() {
+            let mut key = Key { topic: TopicRef::of(topic.key), partition: 0 };
+            for wanted in topic.partitions {
+                key.partition = wanted.index;
+                self.upsert(&key, wanted);
+            }
+        }
+        let mut forgotten = Vec::new();
+        for topic in request.forgotten_topics() {
+            let mut key = Key { topic: TopicRef::of(topic.key), partition: 0 };
+            for partition in topic.partitions {
+                key.partition = partition;
+                forgotten.extend(self.slots.get(&key));
+            }
+        }
+        self.remove(forgotten);
+    }
+
+    fn upsert(&mut self, key: &Key, wanted: FetchPartition) -> Slot {
+        if let Some(&slot) = self.slots.get(key) {
+            if self.members[slot as usize].wanted != wanted {
+                self.members[slot as usize].wanted = wanted;
+                self.mark_changed(slot);
+            }
+            return slot;
+        }
+        let (key, order, found) = (key.clone(), self.next_order, Found::refused(ErrorCode::NONE));
+        self.next_order += 1;
+        let slot = self.free.pop().unwrap_or(self.members.len() as Slot);
+        self.slots.insert(key.clone(), slot);
+        let member = Member {
+            key,
+            wanted,
+            order,
+            read: None,
+            found,
+            told: UNTOLD,
+            was_known: false,
+            is_changed: true,
+        };
+        match self.members.get_mut(slot as usize) {
+            Some(free) => *free = member,
+            None => self.members.push(member),
+        }
+        self.changed.push(slot);
+        slot
+    }
+
+    fn remove(&mut self, slots: Vec<Slot>) {
+        for slot in slots {
+            let member = &mut self.members[slot as usize];
+            if self.slots.remove(&member.key).is_some() {
+                self.links.replace(slot, member.read.take(), None, 0);
+                member.is_changed = false;
+                self.free.push(slot);
+            }
+        }
+        self.changed.retain(|slot| self.members[*slot as usize].is_changed);
+    }
+
+    fn mark_changed(&mut self, slot: Slot) {
+        if !std::mem::replace(&mut self.members[slot as usize].is_changed, true) {
+            self.changed.push(slot);
+        }
+    }
+
+    fn mark_all_changed(&mut self) {
+        self.changed.clear();
+        self.changed.extend(self.slots.values());
+        self.changed.iter().for_each(|slot| self.members[*slot as usize].is_changed = true);
+        self.sort_changed();
+    }
+
+    fn sort_changed(&mut self) {
+        self.changed.sort_unstable_by_key(|slot| self.members[*slot as usize].order);
+    }
+
+    fn move_to_back(&mut self, slot: Slot) {
+        let member = &mut self.members[slot as usize];
+        member.order = self.next_order;
+        self.next_order += 1;
+        self.links.reorder(slot, member.read.as_ref(), member.order);
+    }
+
+    /// Queues for the watches what the request changed. `resolve` is called for new and refused members, or
+    /// for all if `is_outdated`. Returns whether it found any that the caller may know of.
+    pub(super) fn route(
+        &mut self,
+        mode: Mode,
+        is_outdated: bool,
+        mut resolve: impl FnMut(&Key) -> Result<Route, Refusal>,
+    ) -> bool {
+        if is_outdated {
+            self.mark_all_changed();
+        }
+        let (mut refuses_next, mut is_any_visible) = (mode.refuses_first, false);
+        for &slot in &self.changed {
+            let member = &mut self.members[slot as usize];
+            let known = member.read.filter(|_| !is_outdated);
+            let route =
+                known.map_or_else(|| resolve(&member.key), |it| Ok(Route { id: it.id, near: it.ask.near }));
+            is_any_visible |= !matches!(route, Err(Refusal::Hidden(_)));
+            let read = route.map(|route| member.read_by(route, mode, std::mem::take(&mut refuses_next)));
+            member.set_read(slot, read, &mut self.links);
+        }
+        is_any_visible
+    }
+
+    /// A fetch may wait for as long as its client likes: it must not get records after its right was revoked.
+    pub(crate) fn withhold_revoked(&mut self, mut may_read: impl FnMut(&TopicRef) -> bool) {
+        self.mark_all_changed();
+        for &slot in &self.changed {
+            let member = &mut self.members[slot as usize];
+            if member.found.error.is_none() && !may_read(&member.key.topic) {
+                let refusal = Refusal::Hidden(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+                member.set_read(slot, Err(refusal), &mut self.links);
+            }
+        }
+    }
+
+    pub(super) fn record(&mut self, results: Vec<(Slot, Found)>) {
+        for (slot, found) in results {
+            self.members[slot as usize].found = found;
+            self.mark_changed(slot);
+        }
+    }
+
+    /// Each core kept to the limits on its own: together they may have read more than the response may hold,
+    /// and only one batch may be larger than its partition's limit.
+    pub(super) fn keep_within(&mut self, bytes_max: usize) {
+        self.sort_changed();
+        let (mut left, mut any) = (bytes_max, false);
+        for &slot in &self.changed {
+            let Member { found, wanted, .. } = &mut self.members[slot as usize];
+            let limit = left.min(usize::try_from(wanted.max_bytes).unwrap_or(0));
+            if found.bytes > limit && any {
+                found.bytes = keep(&mut found.parts, limit);
+                found.is_cut = limit > 0 || left == 0;
+            }
+            any |= found.bytes > 0;
+            left = left.saturating_sub(found.bytes);
+        }
+    }
+
+    /// Kafka: a client that reads old records does not wait, whatever its `min_bytes`.
+    pub(super) fn has_enough(&self, bytes_min: usize) -> bool {
+        self.is_empty()
+            || self.bytes() >= bytes_min
+            || self.changed().any(|it| it.found.is_cut || it.found.is_urgent())
+    }
+
+    /// Record bytes that the current fetch has found.
+    pub(crate) fn bytes(&self) -> usize {
+        self.changed().map(|member| member.found.bytes).sum()
+    }
+
+    /// The same by partition.
+    pub(crate) fn bytes_by_partition(&self) -> impl Iterator<Item = (PartitionId, usize)> {
+        self.changed().filter_map(|member| Some((member.read?.id, member.found.bytes)))
+    }
+
+    fn changed(&self) -> impl Iterator<Item = &Member> {
+        self.changed.iter().map(|slot| &self.members[*slot as usize])
+    }
+
+    /// The response to the full request opens a session. Kafka: that does not change the order.
+    pub(crate) fn begin_session(&mut self) {
+        for &slot in &self.response {
+            self.members[slot as usize].tell();
+        }
+    }
+
+    /// Makes the response an incremental one. Partitions that get records go to the back of the order.
+    pub(crate) fn select_news(&mut self) {
+        self.sort_changed();
+        self.response.clear();
+        for at in 0..self.changed.len() {
+            let slot = self.changed[at];
+            let member = &mut self.members[slot as usize];
+            let has_records = member.has_records();
+            if member.tell() {
+                self.response.push(slot);
+            }
+            if has_records {
+                self.move_to_back(slot);
+            }
+        }
+    }
+
+    /// The partitions of the response, in order.
+    pub(crate) fn response_keys(&self) -> impl Iterator<Item = &Key> {
+        self.response.iter().map(|slot| &self.members[*slot as usize].key)
+    }
+
+    /// One of them with its result, whose records the caller may take.
+    pub(crate) fn response_at(&mut self, at: usize) -> (&Key, &mut Found) {
+        let member = &mut self.members[self.response[at] as usize];
+        (&member.key, &mut member.found)
+    }
+
+    /// Ends a fetch and drops its records. Unless they `were_told`, its results count for the next one too.
+    pub(crate) fn end_fetch(&mut self, were_told: bool) {
+        self.changed.retain(|slot| {
+            let member = &mut self.members[*slot as usize];
+            (member.found.parts, member.found.bytes, member.found.is_cut) = (Vec::new(), 0, false);
+            member.is_changed = !were_told || member.read.is_none();
+            member.is_changed
+        });
+    }
+}
+
+impl Member {
+    fn read_by(&self, route: Route, mode: Mode, is_refused: bool) -> Read {
+        let FetchPartition { fetch_offset: offset, last_fetched_epoch, log_start_offset, .. } = self.wanted;
+        let fetched =
+            |(replica_id, broker_epoch)| Fetched { replica_id, broker_epoch, offset, log_start_offset };
+        let ask = Ask {
+            offset,
+            leader_epoch: self.wanted.current_leader_epoch.max(-1),
+            last_fetched_epoch,
+            follower: mode.follower.map(fetched),
+            is_throttled: false,
+            committed: mode.committed,
+            near: route.near,
+        };
+        Read {
+            id: route.id,
+            ask,
+            bytes_max: usize::try_from(self.wanted.max_bytes).ok().filter(|_| !is_refused),
+        }
+    }
+
+    fn set_read(&mut self, slot: Slot, read: Result<Read, Refusal>, links: &mut Links) {
+        links.replace(slot, self.read, read.ok(), self.order);
+        self.read = read.ok();
+        match read {
+            Ok(_) => {}
+            Err(Refusal::Hidden(error)) => {
+                self.found = Found { aborted: Some(Vec::new()), ..Found::refused(error) }
+            }
+            Err(Refusal::NotLeader) => self.found = Found::refused(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+        }
+    }
+
+    fn has_records(&self) -> bool {
+        self.found.bytes > 0 || self.found.preferred >= 0
+    }
+
+    /// Whether an incremental response must include it; remembers that it did.
+    fn tell(&mut self) -> bool {
+        let (now, error) = ([self.found.high_watermark, self.found.log_start_offset], self.found.error);
+        let must = self.found.bytes > 0 || self.found.is_urgent() || self.told != now;
+        // An error is repeated until it is over, and then its end is reported too.
+        self.told = if error.is_err() { UNTOLD } else { now };
+        if error == ErrorCode::UNKNOWN_TOPIC_ID && self.was_known {
+            // Kafka: within a session the topic's name is still known.
+            self.found.error = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+        }
+        self.was_known |= error != ErrorCode::UNKNOWN_TOPIC_ID;
+        must
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,195 @@
+//! A fetcher's partitions on the core that owns them. One task serves its commands and visits only the
+//! partitions that a command or a notification names, and those that are still pending.
+
+use std::cell::Cell;
+use std::collections::HashMap;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::Poll;
+
+use foldhash::fast::FixedState;
+use protocol::error_code::ErrorCode;
+use reactor::host;
+
+use super::look::{Look, READS_MAX};
+use super::messages::{Changes, Command, FetcherId, Queue, Read, ReadCommand, Report, ReportKind, Slot};
+use super::send_report;
+use crate::partition::read::{Ask, Found};
+use crate::partition::subscribers::{ReadyList, Subscription};
+use crate::patience::now_ms;
+use crate::shard::Shard;
+use crate::shard::throttles::Side;
+
+struct Watch {
+    shard: Rc<Shard>,
+    id: FetcherId,
+    watched: HashMap<Slot, Watched, FixedState>,
+    ready: Rc<ReadyList>,
+    /// To be visited, with their positions in the order of service.
+    pending: Vec<(u64, Slot)>,
+    /// Scratch space for slots that were named since the last visit.
+    named: Vec<Slot>,
+    /// The last one, without its changes.
+    command: ReadCommand,
+    is_armed: bool,
+}
+
+struct Watched {
+    read: Read,
+    order: u64,
+    /// None before the first visit, and while the partition is not served here.
+    subscription: Option<Subscription>,
+}
+
+/// Runs until [`Command::Close`]. The first command is a [`Command::Read`].
+pub(super) async fn run(shard: Rc<Shard>, id: FetcherId, commands: Rc<Queue<Command>>) {
+    let command =
+        ReadCommand { sequence: 0, reply_to: 0, changes: Changes::default(), bytes_max: 0, expires_ns: 0 };
+    let (watched, ready, pending, named) = Default::default();
+    let mut watch = Watch { shard, id, watched, ready, pending, named, command, is_armed: false };
+    loop {
+        let next = poll_fn(|context| match commands.poll_pop(context) {
+            Poll::Pending if watch.is_armed => watch.ready.poll_ready(context).map(|()| None),
+            command => command.map(Some),
+        });
+        match next.await {
+            Some(Command::Read(command)) => watch.reply(command).await,
+            Some(Command::Arm { sequence }) => watch.is_armed |= sequence == watch.command.sequence,
+            Some(Command::Close) => return,
+            None => watch.push().await,
+        }
+    }
+}
+
+impl Watch {
+    async fn reply(&mut self, mut command: ReadCommand) {
+        self.apply(std::mem::take(&mut command.changes));
+        // Order: after the changes. This fetch proves nothing about a position that it replaces.
+        self.ready.fetched_ms.set(now_ms());
+        self.command = command;
+        let (found, spent_ns) = self.visit().await;
+        let mut results = found.iter();
+        self.pending.retain(|(_, slot)| {
+            let (_, found) = results.next().expect("one result per pending partition");
+            !self.watched[slot].settle(found)
+        });
+        self.is_armed = self.pending.is_empty();
+        self.report(ReportKind::Reply { is_idle: self.is_armed }, Some(found), spent_ns);
+    }
+
+    /// Its partitions stay pending until the next reply: a push is discarded if its fetch has ended.
+    async fn push(&mut self) {
+        self.is_armed = false;
+        let read_at_ns = host().now_ns();
+        if read_at_ns > self.command.expires_ns {
+            return self.report(ReportKind::Push { read_at_ns }, None, 0);
+        }
+        let (found, spent_ns) = self.visit().await;
+        self.report(ReportKind::Push { read_at_ns }, Some(found), spent_ns);
+    }
+
+    fn report(&self, kind: ReportKind, found: Option<Vec<(Slot, Found)>>, spent_ns: u64) {
+        let report = Report { core: self.shard.core, sequence: self.command.sequence, kind, found, spent_ns };
+        send_report(&self.shard, self.command.reply_to, self.id, report);
+    }
+
+    fn apply(&mut self, changes: Changes) {
+        for (slot, order) in changes.orders {
+            self.watched.entry(slot).and_modify(|watched| watched.order = order);
+        }
+        for (slot, change) in changes.reads {
+            let Some((read, order)) = change else {
+                self.watched.remove(&slot);
+                continue;
+            };
+            let watched = self.watched.entry(slot).or_insert(Watched { read, order, subscription: None });
+            if watched.read.ask.follower.is_some() != read.ask.follower.is_some() {
+                watched.subscription = None;
+            }
+            watched.subscription.iter().for_each(Subscription::arm);
+            (watched.read, watched.order) = (read, order);
+            self.named.push(slot);
+        }
+    }
+
+    /// Reads what is pending or ready. Also returns the CPU time that it took, if quotas need it.
+    async fn visit(&mut self) -> (Vec<(Slot, Found)>, u64) {
+        self.ready.drain_into(&mut self.named);
+        self.named.extend(self.pending.drain(..).map(|(_, slot)| slot));
+        let positioned = |slot| Some((self.watched.get(&slot)?.order, slot));
+        self.pending.extend(self.named.drain(..).filter_map(positioned));
+        self.pending.sort_unstable();
+        self.pending.dedup();
+        self.shard.metrics.fetch_partition_visits.add(self.pending.len() as u64);
+        let (is_timed, spent_ns) = (self.shard.quotas.are_set(), Cell::new(0));
+        let now_ns = || if is_timed { host().now_ns() } else { 0 };
+        let mut looking = pin!(self.look());
+        let timed = poll_fn(|context| {
+            let began_ns = now_ns();
+            let polled = looking.as_mut().poll(context);
+            spent_ns.set(spent_ns.get() + now_ns() - began_ns);
+            polled
+        });
+        (timed.await, spent_ns.get())
+    }
+
+    async fn look(&mut self) -> Vec<(Slot, Found)> {
+        let found = self.read(READS_MAX).await;
+        if found.iter().any(|(_, it)| it.bytes > 0) || !found.iter().any(|(_, it)| it.is_cut) {
+            return found;
+        }
+        // The partitions in front turned out to be empty, so an oversized batch behind them may go first.
+        self.read(1).await
+    }
+
+    async fn read(&mut self, at_once: usize) -> Vec<(Slot, Found)> {
+        let mut look = Look::new(self.command.bytes_max, self.pending.len());
+        for &(_, slot) in &self.pending {
+            look.until_fewer_than(at_once).await;
+            let watched = self.watched.get_mut(&slot).expect("pending partitions are watched");
+            let Read { id, ask, bytes_max } = watched.read;
+            let is_throttled =
+                ask.follower.is_some_and(|it| self.shard.is_throttled(Side::Leader, id, it.replica_id));
+            match watched.subscribe(&self.shard, &self.ready, slot) {
+                Ok(subscription) => {
+                    look.read(slot, subscription, Ask { is_throttled, ..ask }, bytes_max).await
+                }
+                Err(error) => look.refuse(slot, error),
+            }
+        }
+        look.finish().await
+    }
+}
+
+impl Watched {
+    /// Subscribes unless it has; the partition may have been removed or replaced since the last visit.
+    fn subscribe(
+        &mut self,
+        shard: &Shard,
+        ready: &Rc<ReadyList>,
+        slot: Slot,
+    ) -> Result<&Subscription, ErrorCode> {
+        let current = self.subscription.take();
+        let partition = shard.partition(self.read.id)?;
+        let current = current.filter(|it| Rc::ptr_eq(it.partition(), &partition));
+        let is_follower = self.read.ask.follower.is_some();
+        Ok(self.subscription.insert(current.unwrap_or_else(|| partition.subscribe(ready, slot, is_follower))))
+    }
+
+    /// Whether the result stays the same until the next notification, so that fetches can skip the partition.
+    fn settle(&self, found: &Found) -> bool {
+        let (ask, Some(subscription)) = (&self.read.ask, &self.subscription) else { return false };
+        // A nearer replica becomes eligible without a notification.
+        if found.bytes > 0 || found.is_urgent() || ask.offset < found.end_for(ask) || ask.near >= 0 {
+            return false;
+        }
+        let Some(fetched) = ask.follower else { return true };
+        // Each fetch of a follower outside the ISR is an attempt to join it.
+        let is_in_isr = subscription.partition().is_settled_in_isr(fetched.replica_id);
+        if is_in_isr {
+            subscription.set_caught_up(fetched);
+        }
+        is_in_isr
+    }
+}
