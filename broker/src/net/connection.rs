@@ -233,14 +233,18 @@ fn write_directly(conn: &dyn Conn, parts: &mut Vec<Bytes>) -> io::Result<()> {
     }
     let mut slices = [IoSlice::new(&[]); DIRECT_PARTS_MAX];
     slices.iter_mut().zip(&*parts).for_each(|(slice, part)| *slice = IoSlice::new(part));
-    let mut written = conn.write_now(&slices[..parts.len()])?;
+    let written = conn.write_now(&slices[..parts.len()])?;
+    remove_written(parts, written);
+    Ok(())
+}
+
+fn remove_written(parts: &mut Vec<Bytes>, mut written: usize) {
     parts.retain_mut(|part| {
         let bytes = written.min(part.len());
         part.advance(bytes);
         written -= bytes;
         !part.is_empty()
     });
-    Ok(())
 }
 
 /// A connection that leaves for another core.
@@ -260,4 +264,19 @@ enum End {
     Frame(#[from] BadFrame),
     #[error("refused")]
     Refused,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_write_leaves_exactly_the_rest() {
+        for written in 0..=6 {
+            let mut parts = ["ab", "", "cde", "f"].map(Bytes::from).to_vec();
+            remove_written(&mut parts, written);
+            assert_eq!(parts.concat(), b"abcdef"[written..]);
+            assert_eq!(parts.is_empty(), written == 6);
+        }
+    }
 }
