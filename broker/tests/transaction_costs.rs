@@ -1,11 +1,17 @@
 //! A transaction over many partitions costs its coordinator and the disk hardly more than one over a few.
+//! What a produce request costs is tested here too.
 #![allow(clippy::disallowed_methods, reason = "a test of processes needs processes, files, ports and time")]
 
+#[path = "../../protocol/tests/hot_path/account.rs"]
+mod account;
+#[path = "transaction_costs/allocations.rs"]
+mod allocations;
 #[path = "start/started.rs"]
 mod started;
 #[path = "server/wire.rs"]
 mod wire;
 
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use protocol::error_code::ErrorCode;
@@ -31,8 +37,12 @@ const PARTITIONS: u64 = 64;
 const ROUNDS: u64 = 20;
 const PATIENCE: Duration = Duration::from_secs(60);
 
+/// Allocations are counted over the whole process, so tests take turns.
+static TURN: Mutex<()> = Mutex::new(());
+
 #[test]
 fn partitions_join_together_and_hear_of_the_end_together() {
+    let _turn = TURN.lock();
     let folder = Folder::new("transaction-costs");
     let broker = Started::on(&folder, ONE_CORE);
     let mut wire = Wire::connect(broker.listening()[0]);

@@ -2,8 +2,11 @@
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 struct Counting;
+
+static ALL_THREADS_COUNT: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
     static HELD: Cell<isize> = const { Cell::new(0) };
@@ -18,6 +21,7 @@ fn account(bytes: isize) {
         PEAK.with(|peak| peak.set(peak.get().max(held.get())));
         if bytes > 0 {
             COUNT.with(|count| count.set(count.get() + 1));
+            ALL_THREADS_COUNT.fetch_add(1, Ordering::Relaxed);
         }
     });
 }
@@ -52,4 +56,12 @@ pub(crate) fn cost_of<T>(work: impl FnOnce() -> T) -> (T, Cost) {
     PEAK.set(held);
     let result = work();
     (result, Cost { peak: (PEAK.get() - held) as usize, allocations: COUNT.get() - count })
+}
+
+/// How often all other threads allocate while `work` runs on this one.
+#[allow(dead_code, reason = "only for tests of a whole broker")]
+pub(crate) fn allocations_of_others(work: impl FnOnce()) -> usize {
+    let before = ALL_THREADS_COUNT.load(Ordering::Relaxed);
+    let ((), own) = cost_of(work);
+    ALL_THREADS_COUNT.load(Ordering::Relaxed) - before - own.allocations
 }
