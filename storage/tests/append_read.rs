@@ -322,7 +322,8 @@ fn two_who_come_for_the_same_have_the_disk_asked_once() {
     let of_first = Rc::clone(&found);
     world.executor.spawn(async move { *of_first.borrow_mut() = Some(first.await.unwrap()) });
     let second = world.executor.block_on(second).unwrap();
-    assert_eq!(found.take().expect("it came before"), second);
+    world.executor.run();
+    assert_eq!(found.take(), Some(second.clone()));
     let read = world.disk.counters().bytes_read - before;
     assert!(read < 150_000, "{read} bytes for {}", second.bytes);
 }

@@ -147,7 +147,7 @@ fn large_appends_are_written_once() {
 #[test]
 fn the_higher_the_load_the_more_is_written_once() {
     let committed = [4, 64].map(|batches| {
-        let mut core = Core::new(64, Limits::default());
+        let mut core = Core::new(batches as i32, Limits::default());
         let batch = batch(1, 120_000, NOW_MS);
         (0..5).for_each(|_| core.produce(batches, &batch));
         let before = core.commit_log.written().frames;
