@@ -172,7 +172,7 @@ async fn core(start: Arc<Start>) {
     }
     shard.until_closing().await;
     if shard.core == 0 {
-        close(&shard).await;
+        close(&shard, start.is_open.load(Ordering::Acquire)).await;
     }
     shard.until_released().await;
 }
@@ -342,7 +342,7 @@ async fn forget_noted(shard: &Rc<Shard>, removed: HashSet<String>) {
 
 /// Core 0 closes all: answers what is under way, then leaves the logs so that the next start reads next
 /// to nothing. A core that hangs here is ended by the second signal or its time-out.
-async fn close(shard: &Rc<Shard>) {
+async fn close(shard: &Rc<Shard>, was_open: bool) {
     let patience = shard.config.shutdown_timeout() / 2;
     shard
         .on_every_core(move |shard| {
@@ -352,11 +352,18 @@ async fn close(shard: &Rc<Shard>) {
             Box::pin(async move { shard.drain(patience).await })
         })
         .await;
+    if was_open {
+        // Order: before this run's commit logs go, which may record that batches of earlier ones were truncated.
+        shard.replay_left().await;
+    }
     let closing = shard.on_every_core(|shard| {
         let shard = shard.clone();
         Box::pin(async move { shard.close_partitions().await })
     });
     let closed: Vec<_> = closing.await.into_iter().flatten().collect();
+    if was_open {
+        shard.remove_commit_log_markers().await;
+    }
     let broker_epoch = shard.broker_epoch();
     if shard.controller.borrow().is_some() || membership::leave(shard).await {
         shard.leave_office().await;

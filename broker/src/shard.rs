@@ -174,6 +174,8 @@ pub(crate) struct Shard {
     new_replicas: NewReplicas,
     audit: Rc<Audit>,
     auto_creation: AutoCreation,
+    /// Core 0: the commit logs of earlier runs by data directory, until they are replayed and removed.
+    left_commit_logs: RefCell<Vec<commit_logs::files::Files>>,
     /// When the catalogues were last written.
     pub(crate) checkpointed_ns: Cell<u64>,
     /// How often.
@@ -246,6 +248,7 @@ impl Shard {
             new_replicas: NewReplicas::default(),
             audit: Rc::default(),
             auto_creation: AutoCreation::default(),
+            left_commit_logs: RefCell::default(),
             checkpointed_ns: Cell::new(host.now_ns()),
             checkpoints: Cell::new(0),
             noting: Mutex::default(),

@@ -1,60 +1,36 @@
 //! The commit logs of this core, and what those of earlier runs hold: read before any log is opened, given to each log when it
 //! is, and removed when all of them have it in files of their own.
 
+use std::future::ready;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use reactor::host;
 use storage::Error;
-use storage::commit_log::{CommitLog, Frame, Left, parse_file_name};
+use storage::commit_log::{CommitLog, remove_marker};
 use storage::disk::Class;
 
+use self::files::{Files, PartitionFrames};
 use super::{PartitionId, Shard};
 use crate::partition::home::Home;
 
-/// A frame, where it was found.
-#[derive(Clone)]
-struct Found {
-    /// Index of the data directory.
-    home: usize,
-    /// Of the file: later ones have higher numbers.
-    number: u64,
-    frame: Frame,
-}
+pub(crate) mod files;
 
-/// Files of earlier runs in one data directory.
-#[derive(Clone, Debug, Default)]
-struct Files {
-    names: Vec<String>,
-    /// Above that of any of them.
-    next_number: u64,
-}
-
-impl Files {
-    async fn list(home: &Home) -> Result<Self, Error> {
-        let mut files = Self::default();
-        for entry in home.disk.list("").await.map_err(|error| Error::io("", error))? {
-            if let Some((_, number)) = parse_file_name(&entry.name) {
-                files.next_number = files.next_number.max(number.saturating_add(1));
-                // A partition that Apache Kafka made may have such a name.
-                if !entry.is_dir {
-                    files.names.push(entry.name);
-                }
-            }
-        }
-        Ok(files)
-    }
-}
+/// Logs that a core replays at a time. One that a client requests is opened at once, beside them.
+const REPLAYS_AT_ONCE: usize = 32;
 
 impl Shard {
     /// Core 0, before any log is opened: every core has the frames of its partitions, and a commit log of its own.
     pub(crate) async fn load_commit_logs(self: &Rc<Self>) -> Result<(), Error> {
         let mut all = Vec::new();
         for home in &self.homes {
-            all.push(Files::list(home).await?);
+            all.push(Files::list(&*home.disk).await?);
         }
+        self.left_commit_logs.replace(all.clone());
         let all = Arc::new(all);
         let reading = {
             let all = all.clone();
@@ -63,51 +39,45 @@ impl Shard {
                 Box::pin(async move { shard.read_left(&all).await })
             })
         };
-        let mut frames = Vec::new();
+        let mut by_owner: Vec<Vec<PartitionFrames>> = (0..self.cores).map(|_| Vec::new()).collect();
         for read in reading.await {
-            frames.extend(read?);
+            for found in read? {
+                by_owner[self.owner(found.id)].push(found);
+            }
         }
-        // Order: as they were written. A file has one run's, in their order.
-        frames.sort_by_key(|found| found.number);
-        let frames = Arc::new(frames);
-        let taking = self.on_every_core(move |shard| {
-            shard.take_left(&frames);
-            shard.begin_commit_logs(&all);
-            Box::pin(std::future::ready(()))
+        let taking = by_owner.into_iter().enumerate().map(|(core, found)| {
+            let all = all.clone();
+            self.on(core, move |shard| {
+                shard.take_left(found);
+                shard.begin_commit_logs(&all);
+                Box::pin(ready(()))
+            })
         });
-        taking.await;
+        join_all(taking).await;
         Ok(())
     }
 
     /// This core's share of the files.
-    async fn read_left(&self, all: &[Files]) -> Result<Vec<Found>, Error> {
-        let mut frames = Vec::new();
-        for (at, (home, files)) in self.homes.iter().zip(all).enumerate() {
-            for name in files.names.iter().skip(self.core).step_by(self.cores) {
-                let left = Left::read(&*home.disk, name).await?;
-                let number = parse_file_name(name).map_or(0, |(_, number)| number);
-                frames.extend(left.frames.into_iter().map(|frame| Found { home: at, number, frame }));
-            }
+    async fn read_left(&self, all: &[Files]) -> Result<Vec<PartitionFrames>, Error> {
+        let files = all.iter().enumerate().flat_map(|(dir, it)| it.names.iter().map(move |file| (dir, file)));
+        let mine = files.skip(self.core).step_by(self.cores);
+        let reading = mine.map(|(dir, file)| PartitionFrames::read(&*self.homes[dir].disk, dir, file));
+        let mut found = Vec::new();
+        for read in join_all(reading).await {
+            found.extend(read?);
         }
-        Ok(frames)
+        Ok(found)
     }
 
-    fn take_left(&self, frames: &[Found]) {
-        // Order: a log that moved while the broker ran had all of what it left behind in its files.
-        for is_here in [false, true] {
-            for Found { home, frame, .. } in frames {
-                let id = PartitionId { topic: frame.topic_id, index: frame.partition };
-                if self.owner(id) != self.core {
-                    continue;
-                }
-                // Its folder may have been moved to another directory since.
-                let (found_in, lies_in) = (&self.homes[*home], self.home(id));
-                let lies_in = lies_in.unwrap_or_else(|| found_in.clone());
-                if Rc::ptr_eq(&lies_in, found_in) == is_here {
-                    let mut left = lies_in.left.borrow_mut();
-                    left.entry((frame.topic_id, frame.partition)).or_default().push(frame.clone());
-                }
-            }
+    fn take_left(&self, found: Vec<PartitionFrames>) {
+        // The log may have been moved to another directory since.
+        let home = |it: &PartitionFrames| self.home(it.id).unwrap_or_else(|| self.homes[it.dir].clone());
+        let mut found: Vec<_> = found.into_iter().map(|it| (home(&it), it)).collect();
+        // Order: as they were written. A log that moved while the broker ran had all of what it left behind in
+        // its files.
+        found.sort_by_key(|(home, it)| (Rc::ptr_eq(home, &self.homes[it.dir]), it.number));
+        for (home, PartitionFrames { id, frames, .. }) in found {
+            home.left.borrow_mut().entry((id.topic, id.index)).or_default().extend(frames);
         }
     }
 
@@ -121,29 +91,54 @@ impl Shard {
         }
     }
 
-    /// Core 0, once partitions are known: opens all logs of which commit logs hold something, then removes their files. If
-    /// that fails, the files stay, and the next start tries again.
+    /// Core 0, once clients are served: [`Self::replay_left`] in the background.
     pub(crate) fn settle_left(self: &Rc<Self>) {
         let shard = self.clone();
         let settling = async move {
-            let opening = shard.on_every_core(|shard| {
-                let shard = shard.clone();
-                Box::pin(async move { shard.open_left().await })
+            shard.replay_left().await;
+            let asking = shard.on_every_core(|shard| {
+                Box::pin(ready(shard.homes.iter().any(|home| home.commit_log.borrow().is_some())))
             });
-            if opening.await.into_iter().all(|is_settled| is_settled)
-                && let Err(error) = shard.remove_left().await
-            {
-                tracing::warn!(%error, "commit logs of earlier runs cannot be removed");
+            // Otherwise a core may be about to create its commit log, and relies on the marker that it found.
+            if !asking.await.contains(&true) {
+                shard.remove_commit_log_markers().await;
             }
         };
         host().spawn(Class::Append, Box::pin(settling));
     }
 
-    /// True if every log of this core that is still there has all.
-    async fn open_left(self: &Rc<Self>) -> bool {
+    /// Core 0: opens all logs of which earlier commit logs hold something, then removes those files. If that
+    /// fails they stay, and the stop, `millstream recover` or the next start tries again.
+    pub(crate) async fn replay_left(self: &Rc<Self>) {
+        let all = self.left_commit_logs.borrow().clone();
+        if all.iter().all(|files| files.names.is_empty()) {
+            return;
+        }
+        let opening = self.on_every_core(|shard| {
+            let shard = shard.clone();
+            Box::pin(async move { shard.open_left().await })
+        });
+        let partitions: usize = opening.await.into_iter().sum();
+        if partitions > 0 {
+            return tracing::warn!(partitions, "failed to replay some logs; keeping earlier commit logs");
+        }
+        for (home, files) in self.homes.iter().zip(&all) {
+            if let Err(error) = files.remove(&*home.disk).await {
+                let directory = home.place.path.display();
+                return tracing::warn!(%directory, %error, "commit logs of earlier runs cannot be removed");
+            }
+        }
+        self.left_commit_logs.take();
+    }
+
+    /// Returns how many logs of this core still lack their frames.
+    async fn open_left(self: &Rc<Self>) -> usize {
+        let mut left: Vec<(&Rc<Home>, (Uuid, i32))> = Vec::new();
         for home in &self.homes {
-            let ids: Vec<(Uuid, i32)> = home.left.borrow().keys().copied().collect();
-            for (topic, index) in ids {
+            left.extend(home.left.borrow().keys().map(|key| (home, *key)));
+        }
+        let opening =
+            stream::iter(left).for_each_concurrent(REPLAYS_AT_ONCE, async |(home, (topic, index))| {
                 match self.partition(PartitionId { topic, index }) {
                     // If it cannot be opened, that was said.
                     Ok(partition) => _ = partition.opened().await,
@@ -152,26 +147,23 @@ impl Shard {
                     // Of a topic that was deleted nothing is wanted.
                     Err(_) => _ = home.left.borrow_mut().remove(&(topic, index)),
                 }
-            }
-        }
-        self.homes.iter().all(|home| home.left.borrow().is_empty())
+            });
+        opening.await;
+        self.homes.iter().map(|home| home.left.borrow().len()).sum()
     }
 
-    async fn remove_left(&self) -> Result<(), Error> {
+    /// Core 0, when no core will create a commit log any more: lets Apache Kafka start on each directory that
+    /// has none.
+    pub(crate) async fn remove_commit_log_markers(&self) {
         for home in &self.homes {
-            let current = self.commit_log_numbers(home);
-            for name in Files::list(home).await?.names {
-                if parse_file_name(&name).is_some_and(|(_, number)| number < current) {
-                    home.disk.remove(&name).await.map_err(|error| Error::io(&name, error))?;
-                }
+            if let Err(error) = remove_marker(&*home.disk).await {
+                tracing::warn!(
+                    directory = %home.place.path.display(),
+                    %error,
+                    "failed to remove the commit log marker; run `millstream recover` before Apache Kafka"
+                );
             }
         }
-        Ok(())
-    }
-
-    /// The number of this run's commit logs in a data directory.
-    fn commit_log_numbers(&self, home: &Home) -> u64 {
-        home.commit_log.borrow().as_ref().map_or(u64::MAX, |commit_log| commit_log.number())
     }
 
     /// When this core's logs are closed: what they did not get into files of their own stays where the next start finds it.
