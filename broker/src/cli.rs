@@ -14,6 +14,7 @@ mod bounds;
 mod check_data_dir;
 mod client;
 mod cluster;
+mod commit_logs;
 mod config;
 mod consume;
 mod cores;
@@ -29,6 +30,7 @@ mod output;
 mod produce;
 mod progress;
 mod quota;
+mod recover;
 #[cfg(test)]
 mod scratch;
 mod start;
@@ -89,6 +91,8 @@ enum Command {
     Cores(cores::Arguments),
     /// Tell what lies in data directories of Apache Kafka or Millstream, and what a broker will make of it
     CheckDataDir(check_data_dir::Arguments),
+    /// Replay commit logs after a crash, so that Apache Kafka can use the data directories
+    Recover(recover::Arguments),
     /// Give data directories an identity before the first start
     Format(format::Arguments),
     /// Print a shell's completion script
@@ -120,6 +124,7 @@ pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
         Command::Cluster(arguments) => cluster::run(&arguments),
         Command::Cores(arguments) => cores::run(&arguments),
         Command::CheckDataDir(arguments) => check_data_dir::run(&arguments),
+        Command::Recover(arguments) => recover::run(&arguments),
         Command::Format(arguments) => format::run(&arguments),
         Command::Completions { shell } => completions(shell),
         Command::ManPages(arguments) => man_pages::run(Arguments::command(), &arguments),

@@ -36,6 +36,7 @@ pub(crate) mod dir_lock;
 mod judgement;
 pub(crate) mod keys;
 mod membership;
+pub(crate) mod recover;
 mod signals;
 pub mod simulated;
 mod strays;

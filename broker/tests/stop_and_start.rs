@@ -16,6 +16,8 @@ mod lost_catalogue;
 mod process;
 #[path = "stop_and_start/reader.rs"]
 mod reader;
+#[path = "stop_and_start/recover.rs"]
+mod recover;
 #[path = "server/wire.rs"]
 mod wire;
 
@@ -70,6 +72,16 @@ fn small_appends_survive_kills_and_leave_no_commit_log_after_a_stop() {
 #[test]
 fn files_older_than_the_commit_log_are_served_as_far_as_they_go() {
     commit_log::older_files();
+}
+
+#[test]
+fn without_deferred_writes_a_kill_leaves_complete_segments_and_no_marker() {
+    commit_log::switched_off();
+}
+
+#[test]
+fn a_stop_right_after_a_crash_leaves_no_commit_log() {
+    commit_log::stopped_during_the_replay();
 }
 
 #[test]

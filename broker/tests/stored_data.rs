@@ -1,7 +1,7 @@
 //! What users stored opens whole in this version: data directories that the first format's broker left.
 //!
-//! They lie in `fixtures/`, one stopped in order and one killed with records in its commit logs. To make such from another
-//! version's binary (nothing is made if the variable is not set):
+//! They lie in `fixtures/`: one stopped in order, one killed with records in its commit logs, and one of version 0.1.0 after
+//! a power cut. To make such from another version's binary (nothing is made if the variable is not set):
 //!
 //! ```sh
 //! MAKE_STORED_DATA=path/to/millstream cargo test -p broker --test stored_data
@@ -10,6 +10,8 @@
 
 #[path = "../../storage/tests/logs/archive.rs"]
 mod archive;
+#[path = "stored_data/recover.rs"]
+mod recover;
 #[path = "start/started.rs"]
 mod started;
 #[path = "server/wire.rs"]
@@ -53,7 +55,11 @@ fn fixture(name: &str) -> PathBuf {
 
 /// The fixture's directory as it was.
 fn unpacked(name: &str) -> Folder {
-    let folder = Folder::new(name);
+    unpacked_as(name, name)
+}
+
+fn unpacked_as(name: &str, folder: &str) -> Folder {
+    let folder = Folder::new(folder);
     let packed = fs::read(fixture(name)).expect("a fixture");
     let archive = decompress(Codec::Zstd, &packed, ARCHIVE_BYTES_MAX).expect("it was packed so");
     for (path, bytes) in archive::unpack(&archive) {
@@ -65,13 +71,16 @@ fn unpacked(name: &str) -> Folder {
 }
 
 fn check(name: &str) {
-    let folder = unpacked(name);
-    let broker = Started::on(&folder, &settings(&folder));
+    check_served(&unpacked(name));
+}
+
+fn check_served(folder: &Folder) {
+    let broker = Started::on(folder, &settings(folder));
     written::check(&mut Wire::connect(broker.listening()[0]));
     assert!(!broker.log().contains("ERROR"), "{}", broker.log());
     // And it stays so.
     broker.stop();
-    let broker = Started::on(&folder, &settings(&folder));
+    let broker = Started::on(folder, &settings(folder));
     written::check(&mut Wire::connect(broker.listening()[0]));
 }
 
@@ -83,6 +92,11 @@ fn what_format_1_stored_and_closed_is_there() {
 #[test]
 fn what_format_1_acknowledged_before_it_was_killed_is_there() {
     check("format-1-killed");
+}
+
+#[test]
+fn what_only_the_commit_logs_kept_through_a_power_cut_is_there() {
+    check("format-1-power-cut");
 }
 
 /// Apache Kafka 4.3.1 ran on it: a topic with messages of magic 1, and one of which records were deleted.
@@ -119,14 +133,17 @@ fn what_apache_kafka_kept_since_before_there_were_batches_is_served() {
 #[test]
 fn stored_data_is_made_when_asked() {
     let Some(binary) = env::var_os("MAKE_STORED_DATA") else { return };
-    for (name, is_stopped) in [("format-1-stopped", true), ("format-1-killed", false)] {
+    for name in ["format-1-stopped", "format-1-killed", "format-1-power-cut"] {
         let folder = Folder::new(&format!("make-{name}"));
         let broker = Started::by(Path::new(&binary), &folder, &settings(&folder));
         written::write(&mut Wire::connect(broker.listening()[0]), &folder.data());
-        if is_stopped {
+        if name.ends_with("stopped") {
             broker.stop()
         } else {
             drop(broker)
+        }
+        if name.ends_with("power-cut") {
+            written::lose_page_cache(&folder.data());
         }
         let mut tar = Command::new("tar");
         tar.args(["-c", "--sort=name", "--owner=0", "--group=0", "-C"]).arg(folder.path("")).arg("data");

@@ -60,6 +60,8 @@ struct Described<'a> {
     directory_id: Option<String>,
     stopped_cleanly: bool,
     metadata_log: bool,
+    /// How many files; the newest records may be only there.
+    commit_logs: usize,
 }
 
 #[derive(Serialize)]
@@ -111,6 +113,7 @@ fn report<'a>(dirs: &'a [Directory], metadata: Option<&'a Metadata>, findings: &
             directory_id: owner.and_then(|owner| owner.directory_id).map(|id| id.to_string()),
             stopped_cleanly: dir.is_clean,
             metadata_log: dir.has_metadata_log,
+            commit_logs: dir.commit_logs.files.len(),
         }
     };
     let stored = |dir: &'a Directory| {

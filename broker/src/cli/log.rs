@@ -1,9 +1,13 @@
 //! `millstream log`: looks at log files offline, Kafka's and ours: they are the same. `dirs` and `move` ask running brokers.
 #![allow(clippy::disallowed_methods, reason = "offline tools run without a reactor and read plain files")]
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use storage::format::META_PROPERTIES;
+
+use super::commit_logs::CommitLogs;
 use super::failure::Failure;
 
 pub(super) mod batches;
@@ -38,6 +42,17 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Command::Move(arguments) => moving::run(arguments),
         Command::Verify(arguments) => verify::run(arguments),
     }
+}
+
+/// Notes on the data directories that have commit logs, among those that these files and directories are in.
+fn commit_log_notes(paths: &[PathBuf]) -> BTreeMap<PathBuf, &'static str> {
+    let note = |path: &PathBuf| {
+        let path = path.canonicalize().ok()?;
+        // A segment, its partition's directory, the data directory.
+        let dir = path.ancestors().take(3).find(|dir| dir.join(META_PROPERTIES).exists())?;
+        Some((dir.to_owned(), CommitLogs::find(dir).ok()?.note()?))
+    };
+    paths.iter().filter_map(note).collect()
 }
 
 fn unreadable(path: &Path, error: &std::io::Error) -> Failure {

@@ -258,6 +258,20 @@ def move_metadata(folder):
         properties.write(f"metadata.log.dir={folder / 'data-1'}\n")
 
 
+def recover(folder, kafka):
+    """Apache Kafka refuses what a killed broker left, says why, and changes nothing that `millstream recover` needs."""
+    said = (folder / "server.log").stat().st_size
+    try:
+        kafka.start()
+    except subprocess.CalledProcessError:
+        same(b"run-millstream-recover-first" in (folder / "server.log").read_bytes()[said:], True, "Apache Kafka names the marker")
+    else:
+        raise RuntimeError("Apache Kafka starts on commit logs that hold records")
+    plain = {name: value for name, value in os.environ.items() if not name.startswith("MILLSTREAM_")}
+    done = subprocess.run([os.environ["MILLSTREAM_BIN"], "recover", "--config", folder / "server.properties"], env=plain, capture_output=True, text=True, timeout=120)
+    same((done.returncode, "no commit log is left" in done.stdout), (0, True), f"recover: {done.stdout} {done.stderr}")
+
+
 def main():
     folder, port, disks, tool, command = pathlib.Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3]), sys.argv[4], sys.argv[5:]
     name, failed = f"swap: {disks} disk{'s' * (disks > 1)}" + f" of {METADATA_VERSION}" * bool(METADATA_VERSION), 0
@@ -272,6 +286,8 @@ def main():
         try:
             if turn == 4 and disks > 1:
                 move_metadata(folder)
+            if who == "kafka" and turn > 1 and TURNS[turn - 2] == ("ours", "kill") and os.environ.get("MILLSTREAM_BIN"):
+                recover(folder, broker)
             took = broker.start() if turn > 1 else 0
             if turn > 1:
                 swap.find(who)

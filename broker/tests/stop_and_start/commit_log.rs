@@ -7,16 +7,18 @@ use std::time::{Duration, Instant};
 
 use protocol::records::batch::batches;
 use protocol::records::compression::Codec;
+use storage::commit_log::MARKER;
 
 use crate::deletion::delete;
 use crate::process::Server;
 use crate::reader::learns_of_the_loss;
+use crate::recover::recovered;
 use crate::wire::{Wire, batch_of};
 
-const TOPIC: &str = "small";
-const PARTITIONS: i32 = 12;
+pub(super) const TOPIC: &str = "small";
+pub(super) const PARTITIONS: i32 = 12;
 /// Far more than it takes until there is a commit log.
-const ROUNDS: usize = 40;
+pub(super) const ROUNDS: usize = 40;
 
 pub(super) fn killed(mut server: Server) {
     let mut acked: BTreeMap<i32, Vec<Vec<u8>>> = BTreeMap::new();
@@ -25,11 +27,12 @@ pub(super) fn killed(mut server: Server) {
         produce(&server, kill, &mut acked);
         assert!(!files(&server).is_empty(), "so many small appends make a commit log");
         server.kill();
-        let left = files(&server);
+        assert!(has_marker(&server), "Apache Kafka must refuse to start");
         if kill == 1 {
             // As somebody else finds it who does not know them, such as Apache Kafka: the logs' own files have it all.
-            left.iter().for_each(|name| fs::remove_file(server.data().join(name)).expect("a file"));
+            recovered(&server);
         }
+        let left = files(&server);
         server.start_again();
         check(&server, &acked);
         until("the logs have what was left", || left.iter().all(|name| !files(&server).contains(name)));
@@ -37,20 +40,59 @@ pub(super) fn killed(mut server: Server) {
     produce(&server, 3, &mut acked);
     assert!(server.stop().success());
     assert!(files(&server).is_empty(), "{:?} after a clean stop", files(&server));
+    assert!(!has_marker(&server));
     server.start_again();
     check(&server, &acked);
 }
 
-/// Starts on a copy that was made while the broker ran: the partitions' files are older than the commit log.
+/// The commit log of the run before is replayed, and then the marker goes while the broker runs.
+pub(super) fn switched_off() {
+    let (mut server, mut acked) = crashed("commit-log-off");
+    server.set_arguments(&["--shards", "2", "--set", "segment_write_bytes=0"]);
+    server.start_again();
+    until("the marker is removed", || !has_marker(&server));
+    produce(&server, 1, &mut acked);
+    server.kill();
+    assert_eq!((files(&server), has_marker(&server)), (Vec::new(), false));
+    server.start_again();
+    check(&server, &acked);
+}
+
+pub(super) fn stopped_during_the_replay() {
+    let (mut server, acked) = crashed("stopped-replaying");
+    server.start_again();
+    assert!(server.stop().success());
+    assert_eq!((files(&server), has_marker(&server)), (Vec::new(), false));
+    server.start_again();
+    check(&server, &acked);
+}
+
+/// A killed broker with commit logs, and what it acknowledged.
+pub(super) fn crashed(name: &str) -> (Server, BTreeMap<i32, Vec<Vec<u8>>>) {
+    let (mut server, mut acked) = (Server::start(name, &["--shards", "2"]), BTreeMap::new());
+    Wire::connect(server.address()).create_topic(TOPIC, PARTITIONS);
+    produce(&server, 0, &mut acked);
+    server.kill();
+    assert!(has_marker(&server) && !files(&server).is_empty());
+    (server, acked)
+}
+
+pub(super) fn has_marker(server: &Server) -> bool {
+    server.data().join(MARKER).is_dir()
+}
+
+/// Not started yet, on a copy that was made while the broker ran: the partitions' files are older than the commit log.
 /// With the records that are there.
-fn copied(name: &str) -> (Server, BTreeMap<i32, Vec<Vec<u8>>>) {
+pub(super) fn copied(name: &str) -> (Server, BTreeMap<i32, Vec<Vec<u8>>>) {
     let mut server = Server::start(name, &["--shards", "1", "--set", "commit_log_bytes=131072"]);
     let mut acked = BTreeMap::new();
     Wire::connect(server.address()).create_topic(TOPIC, PARTITIONS);
     produce(&server, 0, &mut acked);
     let log = |index| format!("{TOPIC}-{index}/00000000000000000000.log");
-    let copies: Vec<Vec<u8>> =
-        (0..PARTITIONS).map(|index| fs::read(server.data().join(log(index))).expect("a log")).collect();
+    let read = |index| fs::read(server.data().join(log(index))).unwrap_or_default();
+    let is_written = |index| batches(&read(index)).map_while(Result::ok).count() == ROUNDS;
+    until("the segments have all batches", || (0..PARTITIONS).all(is_written));
+    let copies: Vec<Vec<u8>> = (0..PARTITIONS).map(read).collect();
     // The commit log is used again from its beginning: it has nothing any more of what follows the copy.
     (1..8).for_each(|time| produce(&server, time, &mut acked));
     server.kill();
@@ -62,13 +104,13 @@ fn copied(name: &str) -> (Server, BTreeMap<i32, Vec<Vec<u8>>>) {
             fs::remove_file(entry.path()).expect("a file");
         }
     }
-    server.start_again();
     acked.values_mut().for_each(|values| values.truncate(ROUNDS));
     (server, acked)
 }
 
 pub(super) fn older_files() {
-    let (server, mut acked) = copied("copied-logs");
+    let (mut server, mut acked) = copied("copied-logs");
+    server.start_again();
     check(&server, &acked);
     produce(&server, 8, &mut acked);
     check(&server, &acked);
@@ -80,14 +122,15 @@ pub(super) fn older_files() {
 
 /// The deletion has the controller's turn and waits for logs that are being opened; these wait for new leader epochs.
 pub(super) fn older_files_of_a_deleted_topic() {
-    let (server, _) = copied("copied-deleted");
+    let (mut server, _) = copied("copied-deleted");
+    server.start_again();
     let mut wire = Wire::connect(server.address());
     delete(&mut wire, TOPIC);
     wire.create_topic(TOPIC, PARTITIONS);
     produce(&server, 0, &mut BTreeMap::new());
 }
 
-fn produce(server: &Server, kill: usize, acked: &mut BTreeMap<i32, Vec<Vec<u8>>>) {
+pub(super) fn produce(server: &Server, kill: usize, acked: &mut BTreeMap<i32, Vec<Vec<u8>>>) {
     let mut wire = Wire::connect(server.address());
     for round in 0..ROUNDS {
         for index in 0..PARTITIONS {
@@ -101,7 +144,7 @@ fn produce(server: &Server, kill: usize, acked: &mut BTreeMap<i32, Vec<Vec<u8>>>
     }
 }
 
-fn check(server: &Server, acked: &BTreeMap<i32, Vec<Vec<u8>>>) {
+pub(super) fn check(server: &Server, acked: &BTreeMap<i32, Vec<Vec<u8>>>) {
     let mut wire = Wire::connect(server.address());
     for (index, values) in acked {
         let mut offset = 0;
@@ -123,7 +166,7 @@ fn check(server: &Server, acked: &BTreeMap<i32, Vec<Vec<u8>>>) {
 }
 
 /// Commit logs in the data directory.
-fn files(server: &Server) -> Vec<String> {
+pub(super) fn files(server: &Server) -> Vec<String> {
     let entries = fs::read_dir(server.data()).expect("a data directory");
     let names = entries.map(|entry| entry.expect("an entry").file_name().into_string().expect("a name"));
     names.filter(|name| name.starts_with("millstream-commit-")).collect()

@@ -17,6 +17,7 @@ use protocol::records::compression::Codec;
 use crate::commit_log::until;
 use crate::process::Server;
 use crate::reader::learns_of_the_loss;
+use crate::recover::recovered;
 use crate::wire::{Wire, batch_of};
 
 const TOPIC: &str = "orders";
@@ -94,7 +95,7 @@ pub(super) fn stopped_soon_after_a_crash(mut server: Server) {
     Wire::connect(server.address()).create_topic(TOPIC, 1);
     append(&server, 200, 500);
     let ends_in_zeros = |server: &Server| {
-        let bytes = fs::read(log(server, "orders-0")).expect("the log");
+        let bytes = fs::read(log(server, "orders-0")).unwrap_or_default();
         bytes.ends_with(&[0; 1000])
     };
     until("there is room ahead of the content", || ends_in_zeros(&server));
@@ -136,6 +137,7 @@ pub(super) fn changed_byte(mut server: Server) {
     Wire::connect(server.address()).create_topic(TOPIC, 1);
     append(&server, 10, 300);
     server.kill();
+    recovered(&server);
     let path = log(&server, "orders-0");
     let mut bytes = fs::read(&path).expect("the log");
     let begin = bytes.windows(20).position(|part| part == [b'0'; 20]).expect("the first value");
@@ -171,6 +173,8 @@ pub(super) fn copied_while_running(mut server: Server) {
     Wire::connect(server.address()).create_topic(TOPIC, 1);
     append(&server, 100, 500);
     let path = log(&server, "orders-0");
+    let written = || batches(&fs::read(&path).unwrap_or_default()).map_while(Result::ok).count();
+    until("the segment has some batches", || written() > 0);
     let copy = fs::read(&path).expect("the log");
     append(&server, 400, 500);
     assert!(server.stop().success());

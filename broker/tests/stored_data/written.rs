@@ -1,8 +1,8 @@
 //! What clients stored, and what they must find again.
 
 use std::path::Path;
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -31,8 +31,8 @@ const TIME: i64 = 4_102_444_800_000;
 const BATCHES: i64 = 30;
 const RECORDS: i64 = 3;
 /// Small enough for the commit log, which is all that has the last of them.
-const SMALL_PARTITIONS: i32 = 6;
-const SMALL: i64 = 25;
+pub(crate) const SMALL_PARTITIONS: i32 = 6;
+pub(crate) const SMALL: i64 = 25;
 const KEYS: i64 = 20;
 const ROUNDS: i64 = 40;
 const TRIMMED_AT: i64 = 37;
@@ -134,6 +134,28 @@ pub(crate) fn write(wire: &mut Wire, data: &Path) {
         for partition in 0..SMALL_PARTITIONS {
             let record = stored("small", partition, offset);
             append(wire, "small", partition, &batch(BatchHeader::default(), &[record]), offset);
+        }
+    }
+}
+
+/// As a power cut leaves the files of a killed 0.1.0: zeros for the last batches of `small` that went through a
+/// commit log, for it wrote them to their segments without an fsync.
+pub(crate) fn lose_page_cache(data: &Path) {
+    for dir in ["a", "b"].map(|dir| data.join(dir)) {
+        let files =
+            fs::read_dir(&dir).expect("a data directory").map(|entry| entry.expect("an entry").path());
+        let commit_logs = files.filter(|path| path.to_string_lossy().contains("/millstream-commit-"));
+        let committed: Vec<u8> = commit_logs.flat_map(|path| fs::read(path).expect("a file")).collect();
+        for partition in 0..SMALL_PARTITIONS {
+            let path = dir.join(format!("small-{partition}/00000000000000000000.log"));
+            let Ok(mut bytes) = fs::read(&path) else { continue };
+            let mut synced: Vec<&[u8]> = batches(&bytes).map_while(Result::ok).map(|it| it.bytes()).collect();
+            while synced.last().is_some_and(|last| committed.windows(last.len()).any(|it| it == *last)) {
+                synced.pop();
+            }
+            let synced_bytes = synced.concat().len();
+            bytes[synced_bytes..].fill(0);
+            fs::write(path, bytes).expect("nobody uses it now");
         }
     }
 }

@@ -17,6 +17,7 @@ use storage::format::{
     RECOVERY_POINTS, SegmentFile, parse_segment_file_name,
 };
 
+use crate::cli::commit_logs::CommitLogs;
 use crate::cli::failure::Failure;
 use crate::server::dir_lock::{DirLock, LockError};
 
@@ -28,6 +29,7 @@ pub(super) struct Directory {
     pub(super) has_metadata_log: bool,
     /// Some broker has run on it and left its own files.
     pub(super) was_used: bool,
+    pub(super) commit_logs: CommitLogs,
     pub(super) folders: Vec<Folder>,
     /// Keeps brokers away.
     pub(super) _lock: Option<DirLock>,
@@ -66,6 +68,7 @@ impl Directory {
         let entries = fs::read_dir(path).map_err(failed)?;
         let mut found = Self { path: path.to_owned(), _lock: lock(path)?, ..Self::default() };
         found.identity = identity(path).map_err(failed)?;
+        found.commit_logs = CommitLogs::find(path).map_err(failed)?;
         for entry in entries {
             let entry = entry.map_err(failed)?;
             let name = entry.file_name().to_string_lossy().into_owned();

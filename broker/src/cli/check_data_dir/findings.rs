@@ -31,6 +31,8 @@ pub(super) fn find(dirs: &[Directory]) -> (Option<Metadata>, Findings) {
         return (None, findings);
     }
     findings.formats(dirs);
+    let note = |dir: &Directory| Some(format!("{}: {}", dir.path.display(), dir.commit_logs.note()?));
+    findings.notes.extend(dirs.iter().filter_map(note));
     match Groups::count(dirs) {
         Ok(groups) => findings.groups = groups,
         Err(why) => findings.problems.push(why),

@@ -7,9 +7,10 @@ use std::path::Path;
 
 use cluster::metadata::{Image, MetadataRecord};
 use serde::Serialize;
-use storage::format::{Fate, METADATA_LOG, SegmentFile, parse_segment_file_name};
+use storage::format::{Fate, METADATA_LOG, QUORUM_STATE, SegmentFile, parse_segment_file_name};
 
 use super::records;
+use crate::controller::Epochs;
 use crate::controller::snapshot::{FIRST, SnapshotId};
 
 #[derive(Serialize)]
@@ -27,7 +28,7 @@ pub(crate) struct Metadata {
     pub(crate) image: Image,
     /// The last one of the log.
     #[serde(skip)]
-    pub(crate) epoch: i32,
+    epoch: i32,
 }
 
 impl Metadata {
@@ -76,6 +77,12 @@ impl Metadata {
             image,
             epoch,
         })
+    }
+
+    /// Those that a broker would find if it were started on `dir`, from which this was read.
+    pub(crate) fn epochs(&self, dir: &Path, node_id: i32) -> Option<Epochs> {
+        let file = fs::read(dir.join(METADATA_LOG).join(QUORUM_STATE)).ok();
+        Epochs::of_next_start(file.as_deref(), &self.image, node_id, self.epoch).ok()
     }
 
     pub(super) fn summary(&self) -> String {

@@ -1,6 +1,7 @@
 //! `millstream log dump`: what is in the files, in the words of Kafka's own dump tool.
 
 use std::fs;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use cluster::metadata::MetadataRecord;
@@ -13,7 +14,7 @@ use protocol::records::record::Record;
 use storage::format::{self, SegmentFile, parse_segment_file_name};
 
 use super::batches::{BatchFile, Next};
-use super::{listed, name, unreadable};
+use super::{commit_log_notes, listed, name, unreadable};
 use crate::cli::UNPACKED_BYTES_MAX;
 use crate::cli::failure::Failure;
 use crate::cli::output::Output;
@@ -70,8 +71,12 @@ impl Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut output = Output::stdout();
-    let damaged = dump_all(arguments, &mut output)?;
-    output.flush()?;
+    let dumped = dump_all(arguments, &mut output).and_then(|damaged| output.flush().map(|()| damaged));
+    for (dir, note) in commit_log_notes(&arguments.paths) {
+        // Standard output is in the format of Kafka's tool.
+        let _ = writeln!(io::stderr(), "millstream: note: {}: {note}", dir.display());
+    }
+    let damaged = dumped?;
     match damaged {
         0 => Ok(()),
         1 => Err(Failure::failed("one file is damaged")),

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use indicatif::HumanBytes;
 
 use self::directory::Directory;
-use super::{listed, name, unreadable};
+use super::{commit_log_notes, listed, name, unreadable};
 use crate::cli::failure::Failure;
 use crate::cli::output::Output;
 use crate::cli::progress::{Progress, Unit};
@@ -85,6 +85,9 @@ fn verify(arguments: &Arguments, findings: &mut Findings<'_>) -> Result<(), Fail
     let epochs = directories.iter().find_map(Directory::epochs);
     for directory in &directories {
         directory.verify(epochs, arguments.deep, findings)?;
+    }
+    for (dir, note) in commit_log_notes(&arguments.dirs) {
+        findings.note(&dir, None, note)?;
     }
     Ok(())
 }

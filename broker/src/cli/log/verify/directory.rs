@@ -72,12 +72,10 @@ impl Directory {
 
     /// Those that a broker would find if it were started on this metadata log; `None` if there is none, or it cannot be read.
     pub(super) fn epochs(&self) -> Option<Epochs> {
-        let quorum_state = self.path.join(format::METADATA_LOG).join(format::QUORUM_STATE);
         let owner =
             checkpoint::parse_meta_properties(&read(&self.path.join(format::META_PROPERTIES)).ok()?).ok()?;
         let metadata = Metadata::read(&self.path, self.is_clean(), &owner.cluster_id).ok()?;
-        let file = read(&quorum_state).ok();
-        Epochs::of_next_start(file.as_deref(), &metadata.image, owner.node_id, metadata.epoch).ok()
+        metadata.epochs(&self.path, owner.node_id)
     }
 
     fn is_clean(&self) -> bool {

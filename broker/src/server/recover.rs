@@ -1,0 +1,220 @@
+//! Offline recovery: replays the commit logs of a crashed broker into its segments, then removes them.
+//!
+//! It does a part of what a start does, and leaves the directories as a crash would: no catalogue, no
+//! checkpoint file and no clean shutdown marker is written. So it can be killed at any point, and whichever
+//! broker starts next still knows that the shutdown was unclean.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::{Arc, mpsc};
+
+use futures_util::{StreamExt, stream};
+use protocol::ids::Uuid;
+use reactor::{Pin, Plan, host};
+use storage::Error;
+use storage::cache::TailCache;
+use storage::catalogue::{self, Known};
+use storage::checkpoint::write_atomically;
+use storage::commit_log::{Frame, remove_marker};
+use storage::disk::Disk;
+use storage::format::UNSYNCED;
+use storage::log::{GivenUp, Log, LogDir};
+use tokio::sync::OnceCell;
+
+use self::layout::Layout;
+pub(crate) use self::layout::NodeMetadata;
+use super::{ServerError, signals};
+use crate::partition::cuts;
+use crate::shard::PartitionId;
+use crate::shard::catalogues::LastStop;
+use crate::shard::commit_logs::files::{Files, PartitionFrames};
+
+mod layout;
+
+/// Logs that are open at a time. Each spends most of its time in fsyncs, which the device can merge.
+const LOGS_AT_ONCE: usize = 64;
+
+/// Data directories of one node. The caller holds their locks.
+pub(crate) struct Recovery {
+    /// Each with its `directory.id`.
+    pub(crate) dirs: Vec<(PathBuf, Uuid)>,
+    /// None if none of them has a readable metadata log.
+    pub(crate) metadata: Option<NodeMetadata>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Report {
+    /// Logs that were replayed.
+    pub(crate) partitions: usize,
+    /// Offsets that only a commit log had.
+    pub(crate) records: i64,
+    /// Logs that lack acknowledged records for good.
+    pub(crate) incomplete: usize,
+    /// Partitions that could not be replayed, each with the reason.
+    pub(crate) failures: Vec<String>,
+    /// By directory: whether its commit logs and marker are still there.
+    pub(crate) is_kept: Vec<bool>,
+}
+
+/// A log and the frames for it.
+struct Replay {
+    /// Index of its data directory.
+    dir: usize,
+    log: LogDir,
+    frames: Vec<Frame>,
+    /// The data directories whose commit logs have these frames.
+    sources: Vec<usize>,
+}
+
+struct Replayed {
+    records: i64,
+    is_incomplete: bool,
+}
+
+/// One data directory while its logs are replayed.
+struct OpenDir {
+    disk: Rc<dyn Disk>,
+    catalogue: Known,
+    /// Set once the file is durable that has the next start raise all leader epochs.
+    wants_new_epochs: OnceCell<()>,
+}
+
+impl Recovery {
+    pub(crate) fn run(self) -> Result<Report, ServerError> {
+        signals::outlive_file_size_limit()?;
+        let plan =
+            Plan { pin: Pin::Off, ..Plan::new(1, self.dirs.iter().map(|dir| dir.0.clone()).collect()) };
+        let (recovery, (sender, receiver)) = (Arc::new(self), mpsc::channel());
+        let main = move || -> storage::disk::LocalFuture<'static, ()> {
+            let (recovery, sender) = (recovery.clone(), sender.clone());
+            Box::pin(async move { _ = sender.send(recovery.recover(&host().disks()).await) })
+        };
+        reactor::start(plan, Arc::new(main))?.join()?;
+        receiver.recv().expect("the core has ended without a panic")
+    }
+
+    async fn recover(&self, disks: &[Rc<dyn Disk>]) -> Result<Report, ServerError> {
+        let (mut files, mut frames) = (Vec::new(), Vec::new());
+        let mut layout = Layout::new(self.metadata.as_ref());
+        for (dir, disk) in disks.iter().enumerate() {
+            let listed = Files::list(&**disk).await.map_err(self.failed(dir))?;
+            for file in &listed.names {
+                frames.extend(PartitionFrames::read(&**disk, dir, file).await.map_err(self.failed(dir))?);
+            }
+            files.push(listed);
+            layout.add(&**disk, self.dirs[dir].1).await.map_err(self.failed(dir))?;
+        }
+        let mut report = Report { is_kept: vec![false; disks.len()], ..Report::default() };
+        let replays = assign(frames, &layout, &mut report);
+        let mut dirs = BTreeMap::new();
+        for dir in (0..disks.len()).filter(|dir| replays.iter().any(|replay| replay.dir == *dir)) {
+            dirs.insert(dir, self.open_dir(dir, &disks[dir]).await.map_err(self.failed(dir))?);
+        }
+        let cache = Rc::new(TailCache::new(0));
+        let replaying = stream::iter(replays).map(async |mut replay| {
+            let replayed = dirs[&replay.dir].replay(&mut replay, &layout, cache.clone()).await;
+            (replay, replayed)
+        });
+        for (replay, replayed) in replaying.buffer_unordered(LOGS_AT_ONCE).collect::<Vec<_>>().await {
+            let path = self.dirs[replay.dir].0.join(replay.log.folder());
+            match replayed {
+                Ok(replayed) => report.add(&replayed),
+                Err(error) => report.fail(format!("{}: {error}", path.display()), &replay.sources),
+            }
+        }
+        report.failures.sort();
+        for (dir, disk) in disks.iter().enumerate().filter(|(dir, _)| !report.is_kept[*dir]) {
+            files[dir].remove(&**disk).await.map_err(self.failed(dir))?;
+            remove_marker(&**disk).await.map_err(self.failed(dir))?;
+        }
+        Ok(report)
+    }
+
+    async fn open_dir(&self, dir: usize, disk: &Rc<dyn Disk>) -> Result<OpenDir, Error> {
+        // Order: before any append. A stop that could not close every log leaves a clean shutdown marker, under
+        // which the next start would trust the catalogue and not look for more records.
+        LastStop::take(&**disk).await?;
+        // Only the metadata log tells whether Apache Kafka has changed the files since a catalogue was written.
+        let catalogue = match self.metadata.as_ref().and_then(|metadata| metadata.epochs) {
+            Some(epochs) => catalogue::read_all(&**disk, self.dirs[dir].1, epochs.ours_since).await?,
+            None => Known::default(),
+        };
+        Ok(OpenDir { disk: disk.clone(), catalogue, wants_new_epochs: OnceCell::new() })
+    }
+
+    fn failed(&self, dir: usize) -> impl Fn(Error) -> ServerError {
+        move |error| {
+            ServerError::DataDir(format!("failed to recover {}: {error}", self.dirs[dir].0.display()))
+        }
+    }
+}
+
+/// Finds the log of every frame. `found` is in the order of the files of each directory.
+fn assign(found: Vec<PartitionFrames>, layout: &Layout<'_>, report: &mut Report) -> Vec<Replay> {
+    let mut located = Vec::new();
+    for one in found {
+        match layout.locate(one.id, one.dir) {
+            Ok(Some(place)) => located.push((place, one)),
+            Ok(None) => {}
+            Err(why) => report.fail(format!("{}: {why}", layout.name(one.id)), &[one.dir]),
+        }
+    }
+    // Order: as at a start. What a log left in another directory precedes what it wrote in its own.
+    located.sort_by_key(|((dir, _), one)| (*dir == one.dir, one.number));
+    let mut replays: BTreeMap<(usize, PartitionId), Replay> = BTreeMap::new();
+    for ((dir, log), one) in located {
+        let new = || Replay { dir, log, frames: Vec::new(), sources: Vec::new() };
+        let replay = replays.entry((dir, one.id)).or_insert_with(new);
+        replay.frames.extend(one.frames);
+        replay.sources.push(one.dir);
+    }
+    replays.into_values().collect()
+}
+
+impl OpenDir {
+    async fn replay(
+        &self,
+        replay: &mut Replay,
+        layout: &Layout<'_>,
+        cache: Rc<TailCache>,
+    ) -> Result<Replayed, Error> {
+        let (dir, now_ms) = (&replay.log, host().wall_ms());
+        let entry = self.catalogue.entries.get(&(dir.topic.clone(), dir.partition));
+        let entry = entry.filter(|_| layout.is_assigned(dir, replay.dir));
+        let entry = entry.map(|entry| catalogue::Entry { is_clean: false, ..entry.clone() });
+        let log = Log::open(self.disk.clone(), dir.clone(), layout.config(dir), entry, cache, now_ms).await?;
+        let end_offset = log.end_offset();
+        let given_up = log.replay(std::mem::take(&mut replay.frames), now_ms).await?;
+        for GivenUp { first_offset, last_offset, why } in &given_up {
+            tracing::error!(partition = %dir, first_offset, last_offset, "acknowledged records are given up: {why}");
+        }
+        let is_incomplete = cuts::tell(&log) || !given_up.is_empty();
+        if is_incomplete {
+            // Order: before the commit logs go, after which nothing tells that these offsets were used.
+            // Kafka: its controllers raise the leader epoch at every restart of a broker anyway.
+            self.wants_new_epochs
+                .get_or_try_init(|| write_atomically(&*self.disk, UNSYNCED, Vec::new()))
+                .await?;
+        }
+        log.close().await?;
+        Ok(Replayed { records: log.end_offset() - end_offset, is_incomplete })
+    }
+}
+
+impl Report {
+    fn add(&mut self, replayed: &Replayed) {
+        self.partitions += 1;
+        self.records += replayed.records;
+        self.incomplete += usize::from(replayed.is_incomplete);
+    }
+
+    fn fail(&mut self, failure: String, sources: &[usize]) {
+        if !self.failures.contains(&failure) {
+            self.failures.push(failure);
+        }
+        for dir in sources {
+            self.is_kept[*dir] = true;
+        }
+    }
+}
