@@ -26,6 +26,19 @@ comes_back() {
   systemctl kill -s KILL millstream && until_it restarted "$before" && [ "$(records)" = hello ]
 }
 
+has_marker() { echo more | millstream produce small && [ -d /var/lib/millstream/run-millstream-recover-first ]; }
+
+# Without the restart, which would replay the commit logs, too.
+is_recovered() {
+  local drop_in=/run/systemd/system/millstream.service.d/once.conf count
+  mkdir -p "${drop_in%/*}" && printf '[Service]\nRestart=no\n' > "$drop_in" && systemctl daemon-reload &&
+    until_it has_marker && count=$(millstream consume small -e | wc -l) &&
+    systemctl kill -s KILL millstream && until_it systemctl is-failed millstream &&
+    ! ls /var/lib/millstream | grep -e '^run-millstream' -e '^millstream-commit' &&
+    [ "$(millstream log dump --print-data-log /var/lib/millstream/small-0 | grep -c 'payload: more')" = "$count" ] &&
+    rm "$drop_in" && systemctl daemon-reload && systemctl start millstream
+}
+
 # Stopped, it gives no sign of life.
 is_watched() {
   local before
@@ -66,6 +79,7 @@ check "records are written and read" serves
 check "it runs as a user of its own, and reaches little else" is_kept_in
 check "it has io_uring" uses_the_ring
 check "killed, it comes back with its records" comes_back
+check "killed and not restarted, it leaves all records in its segments" is_recovered
 check "silent, it is started again" is_watched
 check "a mistake in the configuration is told, and not tried again" refuses_mistakes
 check "manual, completions and licences are there" has_manual
