@@ -71,6 +71,7 @@ def sweep_table(sweep):
     notes = {
         "†": "The load generator was late in some of these runs; its delay is included.",
         "‡": f"Less than {KEPT_UP:.0%} of the rate was acknowledged in time: latency may grow with the length of the run.",
+        MISSING: "No run was counted; the report says why.",
     }
     notes = " ".join(f"{mark} {note}" for mark, note in notes.items() if mark in text)
     return f"{text}\n\n{paragraph(notes)}".strip()

@@ -5,6 +5,7 @@
 
 mod answer;
 mod csv;
+mod description;
 mod groups;
 mod histogram;
 mod html;

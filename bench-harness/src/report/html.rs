@@ -2,11 +2,12 @@
 
 use std::fmt::Write as _;
 
+use super::description::what_was_asked;
 use super::loads::{self, Load};
 use super::partitions::{self, PartitionSweep};
 use super::run::Standing;
 use super::section::{Machine, Section};
-use super::sentences::{machine_title, spoilers, warnings, what_was_asked};
+use super::sentences::{machine_title, spoilers, warnings};
 use super::table::escaped;
 use super::{Report, answer, plots, recovery, summary};
 use crate::number;

@@ -2,10 +2,11 @@
 
 use std::fmt::Write as _;
 
+use super::description::what_was_asked;
 use super::loads::{self, Load};
 use super::run::Standing;
 use super::section::{Machine, Section};
-use super::sentences::{machine_title, spoilers, warnings, what_was_asked};
+use super::sentences::{machine_title, spoilers, warnings};
 use super::{Report, answer, partitions, recovery, summary};
 
 pub(super) fn page(report: &Report) -> String {

@@ -2,8 +2,8 @@
 
 use serde::Deserialize;
 
+use super::description::what_was_asked;
 use super::plot::{Axis, Kind, Plot, Series};
-use super::sentences::what_was_asked;
 use super::table::{Column, Row, Table};
 use crate::figure::Figure;
 use crate::machine::Facts;
