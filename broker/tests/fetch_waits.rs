@@ -14,7 +14,7 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::fetch_request::FetchPartition;
 use protocol::messages::fetch_response::PartitionData;
-use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, FetchResponse};
+use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, FetchRequest, FetchResponse};
 use protocol::records::batch::batches;
 use protocol::records::compression::Codec;
 use started::{Folder, Started};
@@ -240,4 +240,40 @@ fn old_records_of_many_partitions_come_with_one_fetch() {
     };
     assert_eq!(fetch(1000).len(), 1, "only the first batch may be larger than its partition's limit");
     assert_eq!(fetch(1 << 20), (1..PARTITIONS).collect::<Vec<i32>>());
+}
+
+#[test]
+fn a_fetch_of_one_ready_partition_visits_no_more_among_10_000_than_among_10() {
+    let folder = Folder::new("fetch-visits");
+    let (broker, mut producer, mut consumer) = start(&folder);
+    let mut visits = |partitions_per_topic: i32| {
+        let names = ["a", "b"].map(|name| format!("{name}{partitions_per_topic}"));
+        let mut request =
+            FetchRequest { session_epoch: 0, topics: Vec::new(), ..fetch_request("", 0, 0, 1000) };
+        for name in &names {
+            producer.create_topic(name, partitions_per_topic);
+            let mut topic = fetch_request(name, 0, 0, 1000).topics.remove(0);
+            let first = topic.partitions.remove(0);
+            topic.partitions.extend(
+                (0..partitions_per_topic).map(|partition| FetchPartition { partition, ..first.clone() }),
+            );
+            request.topics.push(topic);
+        }
+        let mut fetch = |request: &mut FetchRequest| {
+            consumer.wire.send(&frame(VERSION, 1, &*request)).expect("sent");
+            // The first one opens every log.
+            let Heard::Frame(body) = consumer.wire.hear(6 * PATIENCE) else { panic!("no response") };
+            let (_, response) = answer::<FetchResponse>(&body, VERSION);
+            (request.session_id, request.session_epoch) = (response.session_id, request.session_epoch + 1);
+            request.topics.clear();
+            response.responses.iter().flat_map(|topic| &topic.partitions).map(count).sum::<i64>()
+        };
+        (0..3).for_each(|_| assert_eq!(fetch(&mut request), 0));
+        let before = sum(&broker, "millstream_fetch_partition_visits_total{");
+        assert_eq!(producer.produce(&names[0], 3, &batch_of(Codec::None, b"x")).error_code, 0);
+        assert_eq!(fetch(&mut request), 1);
+        sum(&broker, "millstream_fetch_partition_visits_total{") - before
+    };
+    let (few, many) = (visits(5), visits(5000));
+    assert!((1..=2 * few).contains(&many), "{many} visits against {few}");
 }

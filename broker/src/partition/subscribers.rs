@@ -131,6 +131,10 @@ impl Partition {
         Subscription { partition: self.clone(), subscriber }
     }
 
+    pub(crate) fn subscriber_count(&self) -> usize {
+        self.subscribers.list.borrow().len()
+    }
+
     /// Call after anything that may have moved an offset of the log or the high watermark. If only the end
     /// for followers moved, consumers are not notified; if nothing moved, nobody is.
     pub(crate) fn notify_offsets(&self) {

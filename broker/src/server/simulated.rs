@@ -82,6 +82,15 @@ pub async fn end_at_leader(topic: &str, partition: i32) -> Option<i64> {
     here().ends_at_leaders(vec![(topic.into(), partition)]).await.pop().map(|(.., end_offset)| end_offset)
 }
 
+/// The partitions that fetches have visited, and the subscriptions that exist, over all cores. Runs on a core.
+pub async fn fetch_counts() -> (u64, usize) {
+    let count = |shard: &Rc<Shard>| -> LocalFuture<'static, (u64, usize)> {
+        let subscriptions = shard.partitions.borrow().values().map(|it| it.subscriber_count()).sum();
+        Box::pin(std::future::ready((shard.metrics.fetch_partition_visits.get(), subscriptions)))
+    };
+    here().on_every_core(count).await.into_iter().fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
+}
+
 /// What a core keeps on its thread.
 #[derive(Default)]
 pub struct Here(Option<Rc<Shard>>);

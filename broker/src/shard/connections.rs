@@ -62,7 +62,7 @@ pub(crate) struct Caller {
     pub(crate) identity: Rc<RefCell<Identity>>,
     pub(crate) account: Rc<Account>,
     pub(crate) setbacks: Rc<RefCell<Setbacks>>,
-    /// Times out its produce requests, which are awaited one at a time.
+    /// Times out its produce and fetch requests, which are awaited one at a time.
     pub(crate) timer: Rc<Timer>,
 }
 

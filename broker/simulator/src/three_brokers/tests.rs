@@ -3,6 +3,7 @@
 mod controller_requests;
 mod coordinators;
 mod disks;
+mod fetches;
 mod followers;
 mod last_replica;
 

@@ -1,0 +1,325 @@
+//! Fetch sessions: what a fetch costs, and that a partition which fetches skip misses nothing.
+
+#[path = "../../../../../protocol/tests/hot_path/account.rs"]
+mod account;
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use protocol::messages::fetch_response::PartitionData;
+use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, FetchRequest};
+use protocol::records::batch::batches;
+
+use super::*;
+use crate::clients::topic;
+
+const CONSUMER: i32 = -1;
+const FOLLOWER: i32 = 2;
+const WAIT_MS: i32 = 20_000;
+
+/// A topic by its number, and a partition.
+type Place = (usize, i32);
+
+/// Broker 1 has two cores and leads all partitions. The others are dead, and it does not learn that.
+fn leader(seed: u64, topics: usize, partitions: i32, replicas: &[i32]) -> Run {
+    let mut run = Run::with_settings(World::new(seed, false), &["replica.lag.time.max.ms=600000"]);
+    run.nodes[0].disk_us_max = 0;
+    run.nodes[0].start(2);
+    run.wait_for_all();
+    run.nodes[1..].iter_mut().for_each(|node| node.crash(Crash::Killed));
+    let assignment =
+        |partition_index| CreatableReplicaAssignment { partition_index, broker_ids: replicas.to_vec() };
+    for number in 0..topics {
+        let assignments = (0..partitions).map(assignment).collect();
+        let topics = vec![CreatableTopic { assignments, ..topic(&format!("t{number}"), -1, -1, &[]) }];
+        let request = CreateTopicsRequest { topics, timeout_ms: 3000, ..Default::default() };
+        let response: CreateTopicsResponse = run.clients.wait_for("a topic", async move {
+            Client::connect(controller::ADDRESS, "admin").await.unwrap().ask(7, &request).await.unwrap()
+        });
+        assert_eq!(response.topics[0].error_code, 0);
+    }
+    run.world.run_for(Duration::from_secs(1));
+    run.silence_controller();
+    run
+}
+
+/// Partitions that the leader's fetches have visited, and its subscriptions, over both cores.
+fn counts(run: &Run) -> (u64, usize) {
+    let counts = Rc::new(Cell::new(None));
+    let result = counts.clone();
+    run.nodes[0].spawn(async move { result.set(Some(millstream::simulated::fetch_counts().await)) });
+    assert!(run.world.run_until(TIMEOUT, || counts.get().is_some()));
+    counts.get().unwrap()
+}
+
+struct Connection(Option<Client>);
+
+impl Connection {
+    fn new(run: &Run) -> Self {
+        let address = run.nodes[0].address;
+        Self(Some(
+            run.clients
+                .wait_for("a connection", async move { Client::connect(address, "test").await.unwrap() }),
+        ))
+    }
+
+    fn send<Q: Message + 'static>(&mut self, run: &Run, request: Q) {
+        let mut client = self.0.take().unwrap();
+        let sending = async move { client.send(12, &request).await.map(|()| client).unwrap() };
+        self.0 = Some(run.clients.wait_for(Q::NAME, sending));
+    }
+
+    /// Fails long before a fetch's own wait is over.
+    fn receive<A: Message + 'static>(&mut self, run: &Run) -> A {
+        let mut client = self.0.take().unwrap();
+        let receiving = async move { (client.receive(Duration::from_secs(10)).await.unwrap(), client) };
+        let (response, client) = run.clients.wait_for(A::NAME, receiving);
+        self.0 = Some(client);
+        response
+    }
+
+    fn produce(&mut self, run: &Run, (topic, partition): Place) {
+        let mut batch = BatchBuilder::new(BatchHeader::default());
+        batch.append(-1, None, Some(b"x"), &[]).unwrap();
+        let request = produce_request((&format!("t{topic}"), partition), batch.build().unwrap().into());
+        self.send(run, ProduceRequest { acks: 1, ..request });
+        let response: ProduceResponse = self.receive(run);
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+    }
+
+    fn close(self, run: &Run) {
+        run.clients.wait_for("the end of a connection", async move { drop(self) });
+        run.world.run_for(Duration::from_secs(1));
+    }
+}
+
+/// A client of a fetch session. It checks that it gets every record once and in order.
+struct Session {
+    connection: Connection,
+    request: FetchRequest,
+    /// What the next request names.
+    changed: Vec<Place>,
+    offsets: BTreeMap<Place, i64>,
+    high_watermarks: BTreeMap<Place, i64>,
+}
+
+impl Session {
+    /// Without `has_session` every request names every partition.
+    fn new(run: &Run, replica_id: i32, has_session: bool, places: impl Iterator<Item = Place>) -> Self {
+        let offsets: BTreeMap<_, _> = places.map(|place| (place, 0)).collect();
+        let session_epoch = if has_session { 0 } else { -1 };
+        let request = FetchRequest { replica_id, session_epoch, min_bytes: 1, ..Default::default() };
+        let changed = offsets.keys().copied().collect();
+        Self { connection: Connection::new(run), request, changed, offsets, high_watermarks: BTreeMap::new() }
+    }
+
+    fn send(&mut self, run: &Run, max_wait_ms: i32) {
+        if self.request.session_epoch < 0 {
+            self.changed = self.offsets.keys().copied().collect();
+        }
+        let partition = |place: &Place| FetchPartition {
+            partition: place.1,
+            fetch_offset: self.offsets[place],
+            partition_max_bytes: 1 << 20,
+            ..Default::default()
+        };
+        let topic = |of: &[Place]| FetchTopic {
+            topic: format!("t{}", of[0].0),
+            partitions: of.iter().map(partition).collect(),
+            ..Default::default()
+        };
+        let topics = self.changed.chunk_by(|one, next| one.0 == next.0).map(topic).collect();
+        self.connection.send(run, FetchRequest { topics, max_wait_ms, ..self.request.clone() });
+        self.changed.clear();
+        self.request.forgotten_topics_data.clear();
+    }
+
+    /// The partitions that had records.
+    fn receive(&mut self, run: &Run) -> Vec<Place> {
+        let response: FetchResponse = self.connection.receive(run);
+        assert_eq!((response.error_code, response.session_id != 0), (0, self.request.session_epoch >= 0));
+        self.request.session_id = response.session_id;
+        self.request.session_epoch += i32::from(response.session_id != 0);
+        for topic in response.responses {
+            let number = topic.topic[1..].parse().unwrap();
+            topic.partitions.into_iter().for_each(|partition| self.take(number, partition));
+        }
+        self.changed.clone()
+    }
+
+    fn take(&mut self, topic: usize, partition: PartitionData) {
+        assert_eq!(partition.error_code, 0);
+        let (place, records) = ((topic, partition.partition_index), partition.records.unwrap_or_default());
+        self.high_watermarks.insert(place, partition.high_watermark);
+        let offset = self.offsets.get_mut(&place).expect("the partition is in the session");
+        for batch in batches(&records) {
+            assert_eq!(batch.unwrap().base_offset(), *offset);
+            *offset += 1;
+        }
+        self.changed.extend((!records.is_empty()).then_some(place));
+    }
+
+    fn fetch(&mut self, run: &Run, max_wait_ms: i32) -> Vec<Place> {
+        self.send(run, max_wait_ms);
+        self.receive(run)
+    }
+
+    /// Removes a partition, or adds it again from its start.
+    fn toggle(&mut self, place: Place) {
+        self.changed.retain(|other| *other != place);
+        if self.offsets.remove(&place).is_some() {
+            let forgotten = ForgottenTopic {
+                topic: format!("t{}", place.0),
+                partitions: vec![place.1],
+                ..Default::default()
+            };
+            self.request.forgotten_topics_data.push(forgotten);
+        } else {
+            self.offsets.insert(place, 0);
+            self.changed.push(place);
+        }
+    }
+}
+
+/// Visits and peak allocated bytes of the fetch that gets one new record and the next one, for a follower
+/// and a consumer. Bytes are those of the cheapest round: the periodic tasks of the broker allocate too.
+fn costs(partitions_per_topic: i32) -> [[u64; 2]; 2] {
+    const TOPICS: usize = 10;
+    let run = leader(1, TOPICS, partitions_per_topic, &[1, FOLLOWER]);
+    let places = || (0..TOPICS).flat_map(|topic| (0..partitions_per_topic).map(move |index| (topic, index)));
+    let mut sessions = [FOLLOWER, CONSUMER].map(|replica_id| Session::new(&run, replica_id, true, places()));
+    for session in &mut sessions {
+        (0..3).for_each(|_| assert_eq!(session.fetch(&run, 0), []));
+    }
+    let (mut producer, mut costs) = (Connection::new(&run), [[u64::MAX; 2]; 2]);
+    for topic in 0..TOPICS {
+        producer.produce(&run, (topic, 0));
+        for (session, [visits, bytes]) in sessions.iter_mut().zip(&mut costs) {
+            let (before, _) = counts(&run);
+            let (found, cost) = account::cost_of(|| [session.fetch(&run, WAIT_MS), session.fetch(&run, 1)]);
+            assert_eq!(found, [vec![(topic, 0)], vec![]]);
+            let visited = counts(&run).0 - before;
+            *visits = if topic == 0 { visited } else { visited.max(*visits) };
+            *bytes = (cost.peak as u64).min(*bytes);
+        }
+    }
+    costs
+}
+
+/// Not more partitions: the time that the disk in memory takes to create logs grows with their square.
+#[test]
+fn a_fetch_of_one_ready_partition_costs_the_same_among_10_and_1000() {
+    let (few, many) = (costs(1), costs(100));
+    println!("[visits, bytes] of a follower and a consumer: {few:?} with 10, {many:?} with 1,000");
+    for (few, many) in few.as_flattened().iter().zip(many.as_flattened()) {
+        assert!((1..=2 * few).contains(many), "{many} against {few}");
+    }
+}
+
+#[test]
+fn a_consumer_misses_nothing_while_partitions_limits_and_connections_change() {
+    const PARTITIONS: i32 = 6;
+    for seed in 0..16 {
+        let run = leader(seed, 1, PARTITIONS, &[1]);
+        let mut session =
+            Session::new(&run, CONSUMER, seed % 4 != 0, (0..PARTITIONS).map(|index| (0, index)));
+        let (mut producer, mut ends) = (Connection::new(&run), [0; PARTITIONS as usize]);
+        let random_place = |first: u64| (0, (first + run.world.below(PARTITIONS as u64 - first)) as i32);
+        for _ in 0..60 {
+            match run.world.below(6) {
+                0 => session.toggle(random_place(1)),
+                1 => session.connection = Connection::new(&run),
+                2 => session.request.max_bytes = [1, 150, 1 << 20][run.world.below(3) as usize],
+                _ => {}
+            }
+            // The fetch may be waiting by the time that the last of these is appended.
+            let before = (0..run.world.below(3)).map(|_| random_place(0));
+            let mut produced: Vec<Place> = before.collect();
+            produced.iter().for_each(|place| producer.produce(&run, *place));
+            session.send(&run, WAIT_MS);
+            produced
+                .push(Some(random_place(0)).filter(|it| session.offsets.contains_key(it)).unwrap_or((0, 0)));
+            producer.produce(&run, produced[produced.len() - 1]);
+            produced.iter().for_each(|(_, index)| ends[*index as usize] += 1);
+            assert_ne!(session.receive(&run), [], "seed {seed}");
+            if run.world.below(2) == 0 {
+                while !session.fetch(&run, run.world.below(2) as i32).is_empty() {}
+                for (place, offset) in &session.offsets {
+                    assert_eq!(
+                        [*offset, session.high_watermarks[place]],
+                        [ends[place.1 as usize]; 2],
+                        "seed {seed}"
+                    );
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn partitions_of_both_cores_take_turns_in_a_small_response() {
+    let run = leader(1, 1, 4, &[1]);
+    let (places, mut producer) = ([(0, 0), (0, 1), (0, 2), (0, 3)], Connection::new(&run));
+    let mut session = Session::new(&run, CONSUMER, true, places.into_iter());
+    session.request.max_bytes = 1;
+    assert_eq!(session.fetch(&run, 0), []);
+    places.iter().rev().cycle().take(12).for_each(|place| producer.produce(&run, *place));
+    run.world.run_for(Duration::from_millis(10));
+    for place in places.iter().cycle().take(12) {
+        assert_eq!(session.fetch(&run, WAIT_MS), [*place]);
+    }
+}
+
+#[test]
+fn a_fetch_waits_until_all_cores_together_have_its_minimum() {
+    let run = leader(1, 1, 4, &[1]);
+    let (places, mut producer) = ([(0, 0), (0, 1), (0, 2), (0, 3)], Connection::new(&run));
+    let mut session = Session::new(&run, CONSUMER, true, places.into_iter());
+    // More than three batches of 69 bytes.
+    session.request.min_bytes = 250;
+    for _ in 0..2 {
+        session.send(&run, WAIT_MS);
+        places.iter().for_each(|place| producer.produce(&run, *place));
+        assert_eq!(session.receive(&run), places);
+    }
+}
+
+#[test]
+fn subscriptions_end_with_their_session_or_connection() {
+    let run = leader(1, 1, 4, &[1]);
+    let places = || (0..4).map(|index| (0, index));
+    let [mut with, mut without] =
+        [true, false].map(|has_session| Session::new(&run, CONSUMER, has_session, places()));
+    with.fetch(&run, 0);
+    without.fetch(&run, 0);
+    assert_eq!(counts(&run).1, 8);
+    without.connection.close(&run);
+    with.toggle((0, 3));
+    with.fetch(&run, 0);
+    assert_eq!(counts(&run).1, 3);
+    (with.request.session_epoch, with.offsets) = (-1, BTreeMap::new());
+    with.fetch(&run, 0);
+    run.world.run_for(Duration::from_millis(10));
+    assert_eq!(counts(&run).1, 0);
+}
+
+#[test]
+fn a_follower_of_an_idle_partition_has_the_whole_lag_time_after_the_next_append() {
+    for seed in 0..4 {
+        let mut run = Run::with_settings(World::new(seed, false), &["replica.lag.time.max.ms=6000"]);
+        run.wait_for_all();
+        run.clients.create_topics(controller::ADDRESS, 3, &[]);
+        run.elect(1);
+        run.world.run_for(Duration::from_secs(20));
+        run.world.cut(run.nodes[1].address.ip(), run.nodes[0].address.ip());
+        run.world.run_for(Duration::from_secs(1));
+        assert_eq!(run.produce(1, 1), ErrorCode::NONE);
+        run.world.run_for(Duration::from_secs(3));
+        assert_eq!(run.controller.borrow().replica_out_of_sync(), None, "seed {seed}");
+        run.world.run_for(Duration::from_secs(5));
+        assert!(run.controller.borrow().replica_out_of_sync().is_some(), "seed {seed}");
+    }
+}
