@@ -126,7 +126,7 @@ fn only_new_partitions_are_resolved_and_only_changes_are_sent() {
 #[test]
 fn a_full_request_is_compared_with_the_last_one() {
     let mut members = session();
-    assert_eq!(request(&mut members, true, &[(2, 0), (0, 3), (2, 0), (0, 9)], &[]), []);
+    assert_eq!(request(&mut members, true, &[(2, 0), (0, 3), (2, 0), (0, 9)], &[]), Vec::<i32>::new());
     assert_eq!(sent(&mut members), [(1, None), (0, Some(9))], "the last of two entries counts");
     assert_eq!(members.response_keys().map(|key| key.partition).collect::<Vec<_>>(), [2, 0]);
 }
