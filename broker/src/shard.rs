@@ -99,7 +99,7 @@ use new_replicas::NewReplicas;
 pub(crate) use placement::PartitionId;
 use producer_ids::ProducerIds;
 use quotas::Quotas;
-use reads::Waiting;
+use reads::Reads;
 use throttles::Throttle;
 use tokens::TokenCredentials;
 use verifying::Verifying;
@@ -156,7 +156,7 @@ pub(crate) struct Shard {
     pub(crate) quotas: Quotas,
     pub(crate) read_budget: ReadBudget,
     pub(crate) sessions: RefCell<Sessions>,
-    pub(crate) reads: Waiting,
+    pub(crate) reads: Reads,
     /// Frames fetch answers; one is enough, for it is never kept across an await.
     pub(crate) fetch_writer: RefCell<FetchResponseWriter>,
     pub(crate) producer_ids: ProducerIds,
@@ -233,7 +233,7 @@ impl Shard {
                 cores,
                 config.max_incremental_fetch_session_cache_slots.div_ceil(cores),
             )),
-            reads: Waiting::default(),
+            reads: Reads::default(),
             fetch_writer: RefCell::default(),
             producer_ids: ProducerIds::default(),
             groups: Coordinators::new(config.groups.clone()),
@@ -267,7 +267,7 @@ impl Shard {
     /// No new connections; what is under way is finished. May be called again.
     pub(crate) fn begin_closing(&self) {
         self.closing.set(true);
-        self.call_off_all();
+        self.reads.wake_all();
         self.groups.close_all();
         self.transactions.close_all();
         self.cleaning.stir();

@@ -64,18 +64,8 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
         for ((topic, at), result) in places.into_iter().zip(results) {
             answer.topics[topic].partitions[at] = result;
         }
-        forget_what_was_read_before(&shard).await;
         header.reply(&answer)
     }))
-}
-
-/// Whoever fetches once the deletion is acknowledged is not given what was deleted.
-async fn forget_what_was_read_before(shard: &Rc<Shard>) {
-    let forget = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
-        shard.connections.forget_all_left_waiting();
-        Box::pin(std::future::ready(()))
-    };
-    shard.on_every_core(forget).await;
 }
 
 /// Kafka: a topic named twice is answered once, and a partition named twice counts as named last.

@@ -184,14 +184,9 @@ impl Connections {
         numbers.iter().filter_map(|number| open.get(number)).for_each(|connection| connection.conn.close());
     }
 
-    /// What fetches left waiting and nobody came back for.
+    /// Releases the subscriptions of connections that have stopped fetching without a session.
     pub(crate) fn forget_left_waiting(&self, now_ns: u64) {
         self.open.borrow().values().for_each(|connection| connection.caller.left_waiting.forget_old(now_ns));
-    }
-
-    /// What fetches left waiting may have been read before something was deleted.
-    pub(crate) fn forget_all_left_waiting(&self) {
-        self.open.borrow().values().for_each(|connection| connection.caller.left_waiting.forget());
     }
 
     /// Some request is not answered yet.

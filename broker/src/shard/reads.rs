@@ -40,14 +40,6 @@ pub(crate) struct Reads {
     metadata_version: Cell<u64>,
 }
 
-pub(super) type Waiting = Reads;
-
-impl Shard {
-    pub(super) fn call_off_all(&self) {
-        self.reads.wake_all();
-    }
-}
-
 /// Reports for one fetcher.
 #[derive(Default)]
 struct Inbox {
