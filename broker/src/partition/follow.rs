@@ -11,8 +11,8 @@ use reactor::host;
 use storage::Error;
 use storage::log::{AppendError, Log, Offsets, Stamp};
 
-use super::Partition;
 use super::truncation::Cut;
+use super::{Partition, State};
 
 /// What a fetch asks of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +43,7 @@ pub(crate) enum TakeError {
 pub(super) struct FollowerState {
     /// In the ISR or an eligible leader replica: it may lead at any moment, and must keep what it has.
     pub(super) is_electable: Cell<bool>,
+    is_in_isr: Cell<bool>,
     /// The leader's log start offset. A fetch session reports it once, maybe before the log reaches it.
     leader_start: Cell<i64>,
     /// Opening found the oldest segments gone, and retention does not explain it.
@@ -53,7 +54,8 @@ pub(super) struct FollowerState {
 
 impl FollowerState {
     pub(super) fn follow_metadata(&self, registered: &Registered, node_id: i32) {
-        self.is_electable.set(registered.isr.contains(&node_id) || registered.elr().contains(&node_id));
+        self.is_in_isr.set(registered.isr.contains(&node_id));
+        self.is_electable.set(self.is_in_isr.get() || registered.elr().contains(&node_id));
         if registered.leader == node_id {
             self.leader_start.set(0);
         }
@@ -98,6 +100,22 @@ impl Partition {
         let wanted = self.wanted()?;
         self.follower.start_checked_in.set(Some(wanted.leader_epoch));
         Some(wanted)
+    }
+
+    /// Whether its next fetch changes only with a response or the metadata: no throttle can apply to it, and
+    /// it has no log start offset left to save and report.
+    pub(crate) fn is_settled_follower(&self) -> bool {
+        let has_start = |log: Rc<Log>| log.saved_start_offset() >= self.follower.leader_start.get();
+        self.follower.is_in_isr.get() && self.log().is_some_and(has_start)
+    }
+
+    /// Whether [`Self::until_written`] would wait for work that has already begun.
+    pub(crate) fn is_opening_or_writing(&self) -> bool {
+        match &*self.state.borrow() {
+            State::Opening(_) => true,
+            State::Open(log) => log.durable_offset() < log.end_offset() && log.fenced().is_none(),
+            State::Closed(_) | State::Offline(_) => false,
+        }
     }
 
     pub(crate) fn is_electable(&self) -> bool {
@@ -167,7 +185,7 @@ impl Partition {
             }
             appended = append_fetched(&log, records, asked.leader_epoch, host().wall_ms());
         }
-        if log.needs_flush() {
+        if log.durable_offset() < log.end_offset() {
             self.flush(&log);
         }
         self.hear_bounds(&log, found);
@@ -195,7 +213,10 @@ impl Partition {
 
     /// Waits until the log is open and all that was taken in is on stable storage, or that has failed.
     pub(crate) async fn until_written(self: &Rc<Self>) -> Result<(), Error> {
-        let log = self.opened().await?;
+        let log = match self.log() {
+            Some(log) => log,
+            None => self.opened().await?,
+        };
         log.durable(log.end_offset()).await?;
         self.advance();
         Ok(())

@@ -4,7 +4,7 @@
 //! storage here.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -20,10 +20,10 @@ use crate::config::membership::Address;
 use crate::log_limit::FailureStreak;
 use crate::partition::Partition;
 use crate::partition::follow::Wanted;
-use crate::patience::before;
 use crate::peer::Peer;
 
 mod failures;
+mod next_fetch;
 mod out_of_range;
 mod session;
 mod tiered;
@@ -47,6 +47,8 @@ pub(crate) struct Following {
 struct Leader {
     id: i32,
     partitions: RefCell<BTreeMap<PartitionId, Rc<Followed>>>,
+    /// The partitions whose position may differ from what the session has. A fetch visits only these.
+    changed: RefCell<BTreeSet<PartitionId>>,
     /// Of fetches as a whole.
     failures: FailureStreak,
 }
@@ -58,10 +60,23 @@ struct Followed {
     /// Opening or flushing its log takes long: the other partitions no longer wait for it.
     is_slow: Cell<bool>,
     health: RefCell<Health>,
+    /// What the session was last given.
+    reported: Cell<Option<Wanted>>,
 }
 
-/// The partitions of one fetch.
-type Asked = BTreeMap<PartitionId, (Rc<Followed>, Wanted)>;
+impl Leader {
+    fn remove(&self, id: PartitionId) -> Option<Rc<Followed>> {
+        let followed = self.partitions.borrow_mut().remove(&id)?;
+        self.changed.borrow_mut().insert(id);
+        Some(followed)
+    }
+
+    fn mark_unreported(&self) {
+        let partitions = self.partitions.borrow();
+        let unreported = partitions.iter().filter(|(_, it)| it.partition.wanted() != it.reported.get());
+        self.changed.borrow_mut().extend(unreported.map(|(id, _)| id));
+    }
+}
 
 impl Shard {
     /// A partition of this core is followed from a leader, or (None) from nobody any more.
@@ -74,7 +89,7 @@ impl Shard {
         let mut leaders = self.following.leaders.borrow_mut();
         let mut health = Health::default();
         for from in leaders.values().filter(|from| Some(from.id) != leader) {
-            if let Some(followed) = from.partitions.borrow_mut().remove(&id) {
+            if let Some(followed) = from.remove(id) {
                 // A failure is over when a fetch succeeds, from whichever leader.
                 health = followed.health.take();
             }
@@ -93,8 +108,10 @@ impl Shard {
                 rests_until_ns: Cell::new(0),
                 is_slow: Cell::new(false),
                 health: RefCell::new(health),
+                reported: Cell::new(None),
             })
         });
+        from.changed.borrow_mut().insert(id);
         if is_new {
             host().spawn(Class::Append, Box::pin(self.clone().fetch_from(from)));
         }
@@ -103,7 +120,7 @@ impl Shard {
     /// A partition is this broker's no more.
     pub(super) fn follow_nobody(&self, id: PartitionId) {
         for from in self.following.leaders.borrow().values() {
-            from.partitions.borrow_mut().remove(&id);
+            from.remove(id);
         }
     }
 
@@ -159,6 +176,8 @@ impl Shard {
                     && !it.partition.is_given_up.get()
             };
             stuck += from.partitions.borrow().values().filter(is_stuck).count();
+            // Local retention moves the log start offset of an idle partition, and nothing else reports it.
+            from.mark_unreported();
         }
         self.metrics.replication.stuck_replicas.set(stuck as u64);
         if self.core == 0 {
@@ -188,13 +207,13 @@ impl Shard {
         peer: &mut Peer,
     ) -> Result<(), FetchError> {
         let rules = &self.config.replication;
-        let asked = self.ready_to_ask(from, peer).await?;
-        let wanted: Vec<_> = asked.iter().map(|(id, (_, wanted))| (*id, *wanted)).collect();
-        if wanted.is_empty() {
+        let failing = self.update_session(from, session, peer).await?;
+        if session.is_empty() {
+            session.begin_anew();
             host().sleep(LOOK_EVERY).await;
             return Ok(());
         }
-        let request = session.request(&wanted, self.config.node_id, self.broker_epoch(), rules);
+        let request = session.request(self.config.node_id, self.broker_epoch(), rules);
         let patience = rules.fetch_wait_max + rules.socket_timeout;
         let (version, body) = peer.ask_undecoded(&request, patience).await?;
         let answer = FetchResponseView::parse(&body, version)
@@ -202,90 +221,22 @@ impl Shard {
         if answer.error_code.is_err() {
             return Err(FetchError::Refused(answer.error_code));
         }
-        session.heard(answer.session_id, wanted);
+        session.heard(answer.session_id);
         let heard_ns = host().now_ns();
         self.following.taking.set(self.following.taking.get() + 1);
-        let taken = self.take_all(from, &asked, &answer, session, peer).await;
+        let taken = self.take_all(from, &answer, session, peer).await;
         self.following.taking.set(self.following.taking.get() - 1);
         taken?;
         failures::fetch_succeeded(&from.failures, from.id);
-        let has_recovered =
-            |it: &Followed| it.health.borrow().is_failing() && it.rests_until_ns.get() < heard_ns;
-        for (followed, wanted) in asked.values().filter(|(it, _)| has_recovered(it)) {
+        for (followed, wanted) in failing.iter().filter(|(it, _)| it.rests_until_ns.get() < heard_ns) {
             self.following.reporter.fetched(&followed.health.borrow(), &followed.partition, from.id, *wanted);
         }
         Ok(())
     }
 
-    /// What to ask a leader for, once what came before is written.
-    async fn ready_to_ask(self: &Rc<Self>, from: &Leader, peer: &mut Peer) -> Result<Asked, FetchError> {
-        let now_ns = host().now_ns();
-        let is_due = |it: &Followed| it.rests_until_ns.get() <= now_ns;
-        let is_busy = |it: &&Rc<Followed>| is_due(it) && it.partition.wanted().is_none();
-        let busy: Vec<Rc<Followed>> = from.partitions.borrow().values().filter(is_busy).cloned().collect();
-        let deadline_ns = now_ns + WRITE_WAIT_MAX.as_nanos() as u64;
-        for followed in busy.iter().take_while(|_| !self.is_closing()) {
-            match self.prepare(from, followed, peer, deadline_ns).await {
-                Some(prepared) => self.back_off_after(prepared, from, followed)?,
-                None => break,
-            }
-        }
-        if busy.iter().any(|it| it.partition.has_stale_checkpoints()) {
-            self.save_stale_checkpoints();
-        }
-        // Order: after the last wait, so that each is asked for where it is led in the epoch that is named.
-        let (partitions, node_id) = (from.partitions.borrow(), self.config.node_id);
-        let due = partitions
-            .iter()
-            .filter(|(id, it)| is_due(it) && !self.is_throttled(Side::Follower, **id, node_id));
-        Ok(due.filter_map(|(id, it)| Some((*id, (it.clone(), it.partition.begin_fetch()?)))).collect())
-    }
-
-    /// Does what a partition needs before its next fetch. `None`: the deadline has passed.
-    async fn prepare(
-        self: &Rc<Self>,
-        from: &Leader,
-        followed: &Rc<Followed>,
-        peer: &mut Peer,
-        deadline_ns: u64,
-    ) -> Option<Result<(), FetchError>> {
-        let (partition, reporter) = (&followed.partition, &self.following.reporter);
-        if partition.is_given_up.get() {
-            return Some(Err(FetchError::Damaged));
-        }
-        if followed.is_slow.get() {
-            reporter.failed(&followed.health.borrow(), partition, from.id, &FetchError::SlowDisk);
-            return Some(Ok(()));
-        }
-        let Some(written) = before(deadline_ns, partition.until_written()).await else {
-            followed.is_slow.set(true);
-            let followed = followed.clone();
-            let waiting = async move {
-                // A failure that lasts is met again by the next attempt.
-                let _ = followed.partition.until_written().await;
-                followed.is_slow.set(false);
-            };
-            host().spawn(Class::Append, Box::pin(waiting));
-            return None;
-        };
-        if let Err(error) = written {
-            return Some(Err(FetchError::Storage(error)));
-        }
-        if partition.has_stale_checkpoints() {
-            reporter.failed(&followed.health.borrow(), partition, from.id, &FetchError::StaleCheckpoints);
-        } else if partition.has_doubtful_start() {
-            if host().now_ns() >= deadline_ns {
-                return None;
-            }
-            return Some(self.check_start(partition, peer).await);
-        }
-        Some(Ok(()))
-    }
-
     async fn take_all(
         self: &Rc<Self>,
         from: &Leader,
-        asked: &Asked,
         answer: &FetchResponseView<'_>,
         session: &mut Session,
         peer: &mut Peer,
@@ -294,20 +245,22 @@ impl Shard {
             let TopicKey::Id(topic_id) = topic.key else { continue };
             for found in topic.partitions {
                 let id = PartitionId { topic: topic_id, index: found.index };
-                let Some((followed, wanted)) = asked.get(&id) else { continue };
+                let Some(wanted) = session.position(id) else { continue };
+                from.changed.borrow_mut().insert(id);
                 self.count_throttled(Side::Follower, id, self.config.node_id, found.records_at.len());
                 self.metrics.replicated_bytes.add(found.records_at.len() as u64);
                 if !found.records_at.is_empty() {
                     session.served(id);
                 }
-                if followed.partition.log_as_asked(*wanted).is_none() {
+                let followed = from.partitions.borrow().get(&id).cloned();
+                let Some(followed) = followed.filter(|it| it.partition.log_as_asked(wanted).is_some()) else {
                     // The leader would not say its high watermark a second time.
                     session.begin_anew();
                     continue;
-                }
-                let taken = self.take(&followed.partition, *wanted, &found, peer).await;
+                };
+                let taken = self.take(&followed.partition, wanted, &found, peer).await;
                 self.resume_leading(&followed.partition);
-                self.back_off_after(taken, from, followed)?;
+                self.back_off_after(taken, from, &followed)?;
             }
         }
         Ok(())
@@ -349,23 +302,20 @@ impl Shard {
         match outcome {
             Ok(()) | Err(FetchError::Peer(_)) => outcome,
             Err(error) => {
-                self.metrics.replication.fetch_failures.add(1);
-                self.following.reporter.failed(
-                    &followed.health.borrow(),
-                    &followed.partition,
-                    from.id,
-                    &error,
-                );
-                let rest_ns = self.config.replication.fetch_backoff.as_nanos() as u64;
-                followed.rests_until_ns.set(host().now_ns() + rest_ns);
+                self.back_off(from, followed, &error);
                 Ok(())
             }
         }
     }
+
+    fn back_off(&self, from: &Leader, followed: &Followed, error: &FetchError) {
+        self.metrics.replication.fetch_failures.add(1);
+        self.following.reporter.failed(&followed.health.borrow(), &followed.partition, from.id, error);
+        let backoff_ns = self.config.replication.fetch_backoff.as_nanos() as u64;
+        followed.rests_until_ns.set(host().now_ns() + backoff_ns);
+    }
 }
 
-/// How long a fetch waits for logs to open or flush before it goes without them.
-const WRITE_WAIT_MAX: Duration = Duration::from_secs(1);
 const END_STEP: Duration = Duration::from_millis(1);
 /// How often it is looked for a leader's address, or for a log that can be opened.
 const LOOK_EVERY: Duration = Duration::from_millis(100);

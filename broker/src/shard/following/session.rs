@@ -15,8 +15,10 @@ use crate::shard::PartitionId;
 pub(super) struct Session {
     id: i32,
     epoch: i32,
-    /// What the leader knows of it.
+    /// What the leader knows once it has the next request. A request that fails ends the session.
     told: BTreeMap<PartitionId, Wanted>,
+    /// What the next request adds, changes or (None) removes.
+    updates: Vec<(PartitionId, Option<Wanted>)>,
     /// In which turn each partition last got records. A leader fills its response in the order of the
     /// request, so those that have waited longest go first.
     served_in: BTreeMap<PartitionId, u64>,
@@ -24,16 +26,32 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// A request for all that is wanted, by what the leader does not know yet.
-    pub(super) fn request(
-        &self,
-        wanted: &[(PartitionId, Wanted)],
-        node_id: i32,
-        broker_epoch: i64,
-        rules: &Replication,
-    ) -> FetchRequest {
-        let mut changed: Vec<_> =
-            wanted.iter().filter(|(id, wanted)| self.told.get(id) != Some(wanted)).copied().collect();
+    /// Sets where a partition is fetched from, at most once for each request. None: it is not fetched.
+    pub(super) fn update(&mut self, id: PartitionId, wanted: Option<Wanted>) {
+        let before = match wanted {
+            Some(wanted) => self.told.insert(id, wanted),
+            None => {
+                self.served_in.remove(&id);
+                self.told.remove(&id)
+            }
+        };
+        if before != wanted {
+            self.updates.push((id, wanted));
+        }
+    }
+
+    /// Where the leader reads a partition from.
+    pub(super) fn position(&self, id: PartitionId) -> Option<Wanted> {
+        self.told.get(&id).copied()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.told.is_empty()
+    }
+
+    /// A request with the updates since the last response.
+    pub(super) fn request(&self, node_id: i32, broker_epoch: i64, rules: &Replication) -> FetchRequest {
+        let mut changed: Vec<_> = self.updates.iter().filter_map(|(id, it)| Some((*id, (*it)?))).collect();
         if !self.is_incremental() {
             changed.sort_by_key(|(id, _)| self.served_in.get(id));
         }
@@ -51,9 +69,8 @@ impl Session {
             partitions: run.iter().map(partition).collect(),
             ..FetchTopic::default()
         });
-        let is_wanted = |id: &PartitionId| wanted.binary_search_by_key(id, |(id, _)| *id).is_ok();
         let mut forgotten: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
-        for id in self.told.keys().filter(|id| !is_wanted(id)) {
+        for (id, _) in self.updates.iter().filter(|(_, wanted)| wanted.is_none()) {
             forgotten.entry(id.topic).or_default().push(id.index);
         }
         let forget =
@@ -74,7 +91,12 @@ impl Session {
     /// The next request closes it and opens another, in which both sides say everything.
     pub(super) fn begin_anew(&mut self) {
         self.epoch = 0;
+    }
+
+    /// Before the updates of a full fetch.
+    pub(super) fn clear(&mut self) {
         self.told.clear();
+        self.updates.clear();
     }
 
     pub(super) fn is_incremental(&self) -> bool {
@@ -88,9 +110,10 @@ impl Session {
     }
 
     /// The request was answered. `id`: 0 if the leader keeps no session.
-    pub(super) fn heard(&mut self, id: i32, wanted: Vec<(PartitionId, Wanted)>) {
-        if !self.is_incremental() || self.served_in.len() > 2 * wanted.len() {
-            self.served_in.retain(|id, _| wanted.binary_search_by_key(id, |(id, _)| *id).is_ok());
+    pub(super) fn heard(&mut self, id: i32) {
+        self.updates.clear();
+        if !self.is_incremental() {
+            self.served_in.retain(|id, _| self.told.contains_key(id));
         }
         if id == 0 {
             self.id = 0;
@@ -99,7 +122,6 @@ impl Session {
         }
         self.epoch = if id == self.id { self.epoch.checked_add(1).unwrap_or(1) } else { 1 };
         self.id = id;
-        self.told = wanted.into_iter().collect();
     }
 }
 
@@ -138,14 +160,27 @@ mod tests {
         }
     }
 
+    /// The request after these updates, each a partition and its offset.
+    fn next(
+        session: &mut Session,
+        updates: &[(i32, Option<i64>)],
+        answered: i32,
+    ) -> (i32, Vec<i32>, Vec<i32>) {
+        if !session.is_incremental() {
+            session.clear();
+        }
+        updates.iter().for_each(|(index, offset)| session.update(id(*index), offset.map(wanted)));
+        let request = session.request(2, 77, &rules());
+        session.heard(answered);
+        told(&request)
+    }
+
     #[test]
     fn without_a_session_partitions_that_got_records_go_last() {
         let mut session = Session::default();
-        let all = [(id(0), wanted(5)), (id(1), wanted(5)), (id(2), wanted(5))];
         let mut order_after = |served: &[i32]| {
-            session.heard(0, all.to_vec());
             served.iter().for_each(|index| session.served(id(*index)));
-            told(&session.request(&all, 2, 77, &rules())).1
+            next(&mut session, &[(0, Some(5)), (1, Some(5)), (2, Some(5))], 0).1
         };
         assert_eq!(order_after(&[]), [0, 1, 2]);
         assert_eq!(order_after(&[0, 2]), [1, 0, 2]);
@@ -154,16 +189,12 @@ mod tests {
 
     #[test]
     fn only_what_is_new_is_said() {
-        let (mut session, rules) = (Session::default(), rules());
-        let mut request = |wanted: &[(PartitionId, Wanted)], answered| {
-            let request = session.request(wanted, 2, 77, &rules);
-            session.heard(answered, wanted.to_vec());
-            told(&request)
-        };
-        assert_eq!(request(&[(id(0), wanted(5)), (id(1), wanted(6))], 9), (0, vec![0, 1], vec![]));
-        assert_eq!(request(&[(id(0), wanted(5)), (id(1), wanted(8))], 9), (1, vec![1], vec![]));
-        assert_eq!(request(&[(id(1), wanted(8))], 9), (2, vec![], vec![0]));
-        assert_eq!(request(&[(id(0), wanted(5)), (id(1), wanted(8))], 0), (3, vec![0], vec![]));
-        assert_eq!(request(&[(id(0), wanted(5)), (id(1), wanted(8))], 0), (0, vec![0, 1], vec![]));
+        let session = &mut Session::default();
+        assert_eq!(next(session, &[(0, Some(5)), (1, Some(6))], 9), (0, vec![0, 1], vec![]));
+        assert_eq!(next(session, &[(0, Some(5)), (1, Some(8))], 9), (1, vec![1], vec![]));
+        assert_eq!(next(session, &[(0, None), (2, None)], 9), (2, vec![], vec![0]));
+        assert_eq!(session.position(id(1)), Some(wanted(8)));
+        assert_eq!(next(session, &[(0, Some(5))], 0), (3, vec![0], vec![]));
+        assert_eq!(next(session, &[(0, Some(5)), (1, Some(8))], 0), (0, vec![0, 1], vec![]));
     }
 }
