@@ -137,6 +137,7 @@ async fn serve(
     assignments: Vec<Assignment>,
 ) -> Result<(), ServerError> {
     shard.assign_to_dirs(assignments).await.map_err(membership)?;
+    shard.resign_inherited_leaderships(member).await.map_err(membership)?;
     shard
         .on_every_core(|shard| {
             shard.begin_replicas();

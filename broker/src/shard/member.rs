@@ -25,6 +25,7 @@ pub(crate) mod alter_partition;
 mod decide;
 pub(crate) mod forward;
 mod heartbeats;
+mod inherited;
 mod metadata;
 mod requests;
 
@@ -57,6 +58,8 @@ pub(crate) struct Member {
 enum Wish {
     /// Not to lead anything yet.
     Fenced,
+    /// To be unfenced, only so that it can be fenced again.
+    Resigning,
     Serving,
     /// To hand over what it leads, and to be let go.
     ShutDown,
@@ -179,7 +182,7 @@ impl Member {
             Wish::Serving => {
                 self.health.wants_fence(self.observer.delay().as_deref(), session_timeout, host().now_ns())
             }
-            Wish::ShutDown => false,
+            Wish::Resigning | Wish::ShutDown => false,
         };
         BrokerHeartbeatRequest {
             broker_id: self.node_id,
@@ -215,13 +218,22 @@ impl Member {
 
     /// Asks to be given leaderships, and waits until it may have them.
     pub(crate) async fn serve(&self) -> Result<(), ControllerError> {
-        self.wish.set(Wish::Serving);
+        let may_serve = || !self.heard.borrow().is_fenced && self.heard.borrow().is_caught_up;
+        self.wish_until(Wish::Serving, may_serve).await
+    }
+
+    async fn wish_until(&self, wish: Wish, is_granted: impl Fn() -> bool) -> Result<(), ControllerError> {
+        self.wish.set(wish);
         self.stir();
         let deadline_ns = host().now_ns() + self.rules.registration_timeout_ms * 1_000_000;
-        while self.heard.borrow().is_fenced || !self.heard.borrow().is_caught_up {
+        while !is_granted() {
             if host().now_ns() > deadline_ns {
                 let cause = self.health.failure().or_else(|| self.observer.delay());
-                return Err(self.timed_out(cause.as_deref().unwrap_or("the controller keeps it fenced")));
+                let refusal = match wish {
+                    Wish::Fenced => "the controller does not take back the leaderships of the previous run",
+                    _ => "the controller keeps it fenced",
+                };
+                return Err(self.timed_out(cause.as_deref().unwrap_or(refusal)));
             }
             host().sleep(HASTE).await;
         }

@@ -1,0 +1,38 @@
+//! Leaderships that a broker still holds from before its restart.
+//!
+//! Followers may have records that their leader lost in a crash. They truncate those only if the leader's
+//! next records have a later leader epoch. Kafka: a 3.x controller accepts a new registration as soon as the
+//! old session has expired, and if it has not fenced the broker by then, leaves it the leader in the same
+//! epoch. No request raises an epoch, but fencing does, and only an unfenced broker can be fenced.
+
+use std::rc::Rc;
+
+use super::{Member, Wish};
+use crate::controller::ControllerError;
+use crate::shard::Shard;
+
+impl Shard {
+    /// At a start, once the metadata shows this run's registration, and before anything is appended.
+    pub(crate) async fn resign_inherited_leaderships(
+        self: &Rc<Self>,
+        member: &Member,
+    ) -> Result<(), ControllerError> {
+        let partitions = self.count_leaderships();
+        if partitions == 0 {
+            return Ok(());
+        }
+        tracing::info!(partitions, "resigning leaderships of the previous run, to get new leader epochs");
+        member.wish_until(Wish::Resigning, || !member.heard.borrow().is_fenced).await?;
+        let has_resigned = || {
+            let is_fenced = self.image.borrow().brokers.get(&member.node_id).is_none_or(|it| it.is_fenced);
+            member.heard.borrow().is_fenced && is_fenced && self.count_leaderships() == 0
+        };
+        member.wish_until(Wish::Fenced, has_resigned).await
+    }
+
+    fn count_leaderships(&self) -> usize {
+        let image = self.image.borrow();
+        let partitions = image.topics.iter().flat_map(|topic| topic.partitions());
+        partitions.filter(|partition| partition.leader == self.config.node_id).count()
+    }
+}
