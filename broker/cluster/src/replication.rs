@@ -2,6 +2,8 @@
 //!
 //! A set of replicas in sync counts when the controller has written it down. Until then the leader goes by the larger set, the
 //! old and the new one together, so that nothing counts as kept that a later leader may lack.
+//!
+//! `leader_end` is always the leader's durable offset. Followers fetch beyond it, so they may be ahead.
 
 use protocol::error_code::ErrorCode;
 
@@ -272,7 +274,7 @@ impl Leadership {
         }
         let lags = |id: &i32| {
             self.follower(*id)
-                .is_some_and(|it| it.end_offset != leader_end && now_ms - it.caught_up_ms > limits.lag_max_ms)
+                .is_some_and(|it| it.end_offset < leader_end && now_ms - it.caught_up_ms > limits.lag_max_ms)
         };
         let isr: Vec<i32> = self.isr.iter().copied().filter(|id| !lags(id)).collect();
         (isr.len() < self.isr.len()).then(|| self.propose(isr))
@@ -411,6 +413,17 @@ mod tests {
             1600,
         );
         assert_eq!(leading.high_watermark(0, 50, LIMITS, 1700, anybody), 20);
+    }
+
+    #[test]
+    fn a_follower_ahead_of_the_leaders_fsync_is_in_sync_but_commits_nothing() {
+        let mut leading = Leadership::begin(&partition(&[1, 2], 0), 1, 10, 1000);
+        fetch(&mut leading, 2, 60, 50, 1500);
+        fetch(&mut leading, 3, 60, 50, 1500);
+        assert_eq!(leading.high_watermark(10, 50, LIMITS, 1500, anybody), 50);
+        assert_eq!(leading.shrink(50, LIMITS, 900_000), None);
+        assert!(leading.expand(3, 50, anybody).is_some());
+        assert_eq!(leading.high_watermark(50, 70, LIMITS, 1600, anybody), 60);
     }
 
     #[test]

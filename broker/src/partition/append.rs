@@ -252,8 +252,6 @@ impl Partition {
         if !appended.duplicate {
             let count = BatchView::parse(batch).map_or(0, |batch| batch.count().unsigned_abs());
             self.home().metrics.produced_records.add(count.into());
-        }
-        if log.needs_flush() {
             self.flush(log);
         }
         Ok(appended)
@@ -267,9 +265,7 @@ impl Partition {
         let stamp =
             Stamp { leader_epoch: self.leader_epoch.get(), log_append_time: None, offsets: Offsets::Assign };
         let appended = log.append(batch, stamp, host().wall_ms())?;
-        if log.needs_flush() {
-            self.flush(log);
-        }
+        self.flush(log);
         Ok(appended)
     }
 

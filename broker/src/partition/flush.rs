@@ -11,9 +11,11 @@ use super::Partition;
 use super::home::Home;
 
 impl Partition {
-    /// Sees to it that everything appended becomes durable.
+    /// Sees to it that everything appended becomes durable. Followers fetch it meanwhile: their waiting
+    /// fetches are woken, and run once the appending task has finished its request.
     pub(super) fn flush(self: &Rc<Self>, log: &Rc<Log>) {
         self.home().group_commit().schedule(log, self.clone());
+        self.notify_offsets();
     }
 }
 

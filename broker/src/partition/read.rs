@@ -37,7 +37,7 @@ pub(crate) enum Reader {
     Consumer {
         committed: bool,
     },
-    /// A broker with a replica: it gets what is on stable storage here, whoever else has it.
+    /// A broker with a replica: it gets all that was appended, so that its fsync overlaps with the leader's.
     Follower,
 }
 
@@ -137,7 +137,9 @@ impl Partition {
     /// Up to where a reader can read.
     pub(crate) fn readable_end(&self, log: &Log, reader: Reader) -> i64 {
         match reader {
-            Reader::Follower => log.durable_offset(),
+            // A fenced log has dropped its pending batches.
+            Reader::Follower if log.fenced().is_some() => log.durable_offset(),
+            Reader::Follower => log.end_offset(),
             Reader::Consumer { committed: false } => self.high_watermark(log),
             Reader::Consumer { committed: true } => log.last_stable_offset(self.high_watermark(log)),
         }
@@ -170,7 +172,7 @@ impl Partition {
         }
         let end = if ask.is_throttled { ask.offset } else { found.end_for(&ask) };
         let range = Range { offset: ask.offset, end, bytes_max, first };
-        match read_log(&log, range) {
+        match read_log(&log, range, ask.follower.is_some()) {
             Err(error) => Outcome::Now(Found::refused(error)),
             Ok(ReadOutcome::Now(Ok(slices))) if !ask.committed || slices.bytes == 0 => {
                 Outcome::Now(found.with_records(slices, ask.committed.then(Vec::new), range))
@@ -272,7 +274,7 @@ impl Partition {
     }
 }
 
-fn read_log(log: &Rc<Log>, range: Range) -> Result<ReadOutcome, ErrorCode> {
+fn read_log(log: &Rc<Log>, range: Range, is_follower: bool) -> Result<ReadOutcome, ErrorCode> {
     let Range { offset, end, bytes_max, first } = range;
     if offset < log.start_offset() || offset > log.end_offset() {
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
@@ -280,7 +282,11 @@ fn read_log(log: &Rc<Log>, range: Range) -> Result<ReadOutcome, ErrorCode> {
     if offset >= end || (bytes_max == Some(0) && !first) {
         return Ok(ReadOutcome::Now(Ok(Slices::default())));
     }
-    let reading = log.read(offset, bytes_max.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?, end, first);
+    let bytes_max = bytes_max.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
+    let reading = match is_follower {
+        true => log.read_for_follower(offset, bytes_max, first),
+        false => log.read(offset, bytes_max, end, first),
+    };
     if matches!(reading, ReadOutcome::Now(_)) {
         read_ahead(log);
     }

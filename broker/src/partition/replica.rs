@@ -150,6 +150,8 @@ impl Partition {
     }
 
     fn leadership(&self, log: &Log, registered: &Registered, node_id: i32) -> Box<Leadership> {
+        // Followers may have its pending records from the previous leader, and their fetch offsets will count.
+        log.keep_appended();
         Box::new(Leadership::begin(registered, node_id, log.end_offset(), now_ms()))
     }
 
@@ -270,11 +272,6 @@ impl Partition {
         }
     }
 
-    /// Resolves when the high watermark moves on. None for a partition that is alone.
-    pub(super) fn next_high_watermark(&self, log: &Log) -> Option<Wait> {
-        Some(self.replica.borrow().as_ref()?.waiters.wait(self.high_watermark(log) + 1))
-    }
-
     /// As [`Log::durable`], on all copies that count. Ask in the turn of the append.
     pub(crate) fn kept(
         self: &Rc<Self>,
@@ -312,6 +309,13 @@ impl Partition {
             Role::Leader(None) => before,
             Role::Follower { leaders } => (*leaders).min(end).max(before),
         };
+        // Invariant: consumers see only what is on stable storage here, however far ahead followers are.
+        assert!(now >= before, "the high watermark of {} fell from {before} to {now}", self.dir);
+        assert!(
+            now <= end || self.check_led().is_err(),
+            "the high watermark of {} is {now}, above the durable offset {end}",
+            self.dir
+        );
         replica.high_watermark.set(now);
         if now > before {
             log.replicated_up_to(now);
@@ -363,7 +367,7 @@ impl Partition {
                 return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
             }
             // One whose disk is full joins only if it has nothing left to write.
-            let (may_join, has_all) = (replica.may_join(), fetched.offset >= log.durable_offset());
+            let (may_join, has_all) = (replica.may_join(), fetched.offset >= log.end_offset());
             // Elected, one that missed a DeleteRecords would serve the deleted records.
             let has_start = !(0..log.saved_start_offset()).contains(&fetched.log_start_offset);
             let may_join = |id, epoch| {

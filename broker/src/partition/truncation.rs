@@ -25,6 +25,8 @@ pub(crate) enum Cut {
 impl Partition {
     /// Nothing is appended meanwhile, even if this broker is to lead from now on.
     pub(crate) async fn cut(self: &Rc<Self>, log: &Rc<Log>, cut: Cut) -> Result<(), Error> {
+        // Invariant: a leader's log and high watermark never go back.
+        assert!(!self.is_led.get(), "only a follower truncates {}", self.dir);
         self.is_cut.set(true);
         self.generation.set(self.generation.get() + 1);
         let done = match cut {
@@ -70,6 +72,7 @@ impl Partition {
         self.follower.truncated();
         self.lower_high_watermark(end_offset);
         self.lower_checkpoints(end_offset);
+        self.notify_all();
     }
 
     pub(super) fn lower_checkpoints(&self, end_offset: i64) {
