@@ -7,7 +7,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
+use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, ProduceRequest};
+use protocol::records::batch::BatchHeader;
+use protocol::records::builder::BatchBuilder;
 use reactor::host;
 use storage::disk::memory::Random;
 
@@ -20,7 +22,7 @@ use crate::leader_client::{ACKS_ALL, LeaderClient};
 use crate::ledger::{LEDGER, Ledger};
 use crate::member::Member;
 use crate::process::Process;
-use crate::producer::Producer;
+use crate::producer::{Producer, produce_request};
 use crate::transactional::{Session, TransactionalProducer, Versions, name_of};
 use crate::users::{USERS, Users, read_table};
 use crate::world::World;
@@ -184,6 +186,20 @@ impl Clients {
         self.spawn(async move { result.set(Some(work.await)) });
         assert!(self.are_done_within(PATIENCE), "in vain a client waits for {what}");
         done.take().expect("it is done")
+    }
+
+    /// One record for the topic's first partition, with `acks=0`. It may be lost on the way.
+    pub(crate) fn send_unacknowledged(&self, broker: SocketAddr, topic: &'static str, value: Vec<u8>) {
+        self.spawn(async move {
+            let mut batch = BatchBuilder::new(BatchHeader::default());
+            batch.append(host().wall_ms(), None, Some(&value), &[]).expect("a small batch");
+            let request = produce_request((topic, 0), batch.build().expect("a small batch").into());
+            if let Ok(mut client) = Client::connect(broker, "unacknowledged").await {
+                let _ = client.send(9, &ProduceRequest { acks: 0, ..request }).await;
+                // A broker may drop the requests of a connection that has closed.
+                host().sleep(Duration::from_secs(1)).await;
+            }
+        });
     }
 
     fn spawn(&self, work: impl Future<Output = ()> + 'static) {

@@ -55,6 +55,9 @@ pub(crate) struct Controller {
     waiting: Vec<Waker>,
     /// How many requests came in a client's name.
     pub(crate) envelopes: usize,
+    /// Kafka 3.x: a broker that registers again before it is fenced keeps its leaderships and their epochs.
+    /// Fencing then comes a second late, so that a broker which restarts at once gets there first.
+    pub(crate) is_kafka_3: bool,
 }
 
 struct Batch {
@@ -86,6 +89,7 @@ impl Controller {
         let this = Self {
             machine,
             envelopes: 0,
+            is_kafka_3: false,
             epoch: 0,
             snapshot: None,
             batches: Vec::new(),
@@ -143,18 +147,23 @@ impl Controller {
         decision.reply
     }
 
-    fn is_alive(&self, broker: i32) -> bool {
+    fn is_due_for_fencing(&self, broker: i32) -> bool {
+        !self.was_heard_within(broker, SESSION + Duration::from_secs(self.is_kafka_3.into()))
+    }
+
+    fn was_heard_within(&self, broker: i32, time: Duration) -> bool {
         let session = self.sessions.get(&broker);
-        session.is_some_and(|it| host().now_ns() - it.heard_ns < SESSION.as_nanos() as u64)
+        session.is_some_and(|it| host().now_ns() - it.heard_ns < time.as_nanos() as u64)
     }
 
     fn register(&mut self, request: BrokerRegistrationRequest) -> BrokerRegistrationResponse {
         let id = request.broker_id;
-        let session_is_valid = self.is_alive(id);
+        let session_is_valid = self.was_heard_within(id, SESSION);
         let command =
             cluster::controller::RegisterBroker { request, epoch: self.end_offset, session_is_valid };
         if let Some(broker) = self.machine.image().brokers.get(&id)
             && !session_is_valid
+            && !self.is_kafka_3
             && broker.incarnation_id != command.request.incarnation_id
         {
             self.fence(id);

@@ -1,5 +1,6 @@
 //! A machine with one data directory, on which a broker is started, stopped and killed.
 
+use std::cell::Cell;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
@@ -20,6 +21,8 @@ pub(crate) struct Node {
     pub(crate) disk: MemoryDisk,
     /// What an operation of the disk takes, mostly at most.
     pub(crate) disk_us_max: u64,
+    /// Added to each fsync, until the broker is gone.
+    pub(crate) sync_delay: Rc<Cell<Duration>>,
     settings: Vec<String>,
     random: Random,
     running: Option<(Rc<Process>, Broker)>,
@@ -56,6 +59,7 @@ impl Node {
             address,
             disk,
             disk_us_max,
+            sync_delay: Rc::default(),
             settings,
             random,
             running: None,
@@ -70,7 +74,8 @@ impl Node {
         self.world.tell(format_args!("broker {}: starts with {cores} cores", self.id));
         let broker = Broker::new(self.settings.clone(), cores, &self.disk, &mut self.random);
         let broker = broker.unwrap_or_else(|error| panic!("broker {} cannot start: {error}", self.id));
-        let pace = Pace { world: self.world.clone(), us_max: self.disk_us_max };
+        let pace =
+            Pace { world: self.world.clone(), us_max: self.disk_us_max, sync_delay: self.sync_delay.clone() };
         let disk: Rc<dyn Disk> = Rc::new(SlowDisk { disk: self.disk.clone(), pace });
         let name = format!("broker {}", self.id);
         let process = Process::start(&self.world, &name, self.address.ip(), cores, &[disk]);
@@ -85,6 +90,18 @@ impl Node {
     #[cfg(test)]
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + 'static) {
         self.running.as_ref().expect("the broker runs").0.spawn(0, task);
+    }
+
+    /// How many tasks and timers the broker has started.
+    #[cfg(test)]
+    pub(crate) fn tasks_and_timers(&self) -> u64 {
+        self.running.as_ref().expect("the broker runs").0.tasks_and_timers.get()
+    }
+
+    /// Whether any file has these bytes: a segment or a commit log.
+    pub(crate) fn stores(&self, bytes: &[u8]) -> bool {
+        let has_them = |file: Vec<u8>| file.windows(bytes.len()).any(|window| window == bytes);
+        self.disk.paths().iter().filter_map(|path| self.disk.contents(path)).any(has_them)
     }
 
     pub(crate) fn is_running(&self) -> bool {
@@ -117,6 +134,7 @@ impl Node {
             Crash::PowerCut => (self.disk.crash(seed), Ends::Silent),
         };
         process.kill(ends);
+        self.sync_delay.take();
         (self.disk, self.is_stopping) = (disk, false);
     }
 

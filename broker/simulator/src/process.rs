@@ -36,6 +36,8 @@ pub(crate) struct Process {
     returned: Cell<usize>,
     /// It ended itself.
     has_exited: Cell<bool>,
+    /// How many it has started.
+    pub(crate) tasks_and_timers: Cell<u64>,
 }
 
 struct Core {
@@ -77,6 +79,7 @@ impl Process {
             is_over: Cell::new(false),
             returned: Cell::new(0),
             has_exited: Cell::new(false),
+            tasks_and_timers: Cell::new(0),
         });
         world.add(process.clone());
         process
@@ -213,11 +216,13 @@ impl Host for Seat {
     }
 
     fn sleep(&self, duration: Duration) -> LocalFuture<'static, ()> {
+        self.process().tasks_and_timers.update(|count| count + 1);
         Box::pin(self.world.sleep(duration))
     }
 
     fn spawn(&self, _class: Class, task: LocalFuture<'static, ()>) {
         let process = self.process();
+        process.tasks_and_timers.update(|count| count + 1);
         // What a dying process begins is never done.
         if !process.is_over.get() {
             process.cores[self.core].executor.spawn(task);

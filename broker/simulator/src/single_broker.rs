@@ -143,10 +143,13 @@ impl Run {
 
 /// Small enough for many runs a second, and of many kinds.
 pub(crate) fn settings(random: &mut Random) -> Vec<String> {
-    let commit_log_bytes = [0, 128 << 10, 1 << 20][random.below(3) as usize];
+    let commit_log_bytes = [0, 128 << 10, 128 << 10, 1 << 20, 1 << 20][random.below(5) as usize];
+    let segment_write_bytes = [0, 4096, 16 << 10, 1 << 20, 1 << 20][random.below(5) as usize];
+    let unwritten_bytes = random.one_in(2).then(|| format!("unwritten_bytes={}", 64 << 10));
     let segment_bytes = [1 << 20, 2 << 20, 1 << 30][random.below(3) as usize];
     [
         format!("commit_log_bytes={commit_log_bytes}"),
+        format!("segment_write_bytes={segment_write_bytes}"),
         format!("log.segment.bytes={segment_bytes}"),
         "offsets.topic.num.partitions=2".to_owned(),
         "transaction.state.log.num.partitions=2".to_owned(),
@@ -154,7 +157,9 @@ pub(crate) fn settings(random: &mut Random) -> Vec<String> {
         "tail_cache_bytes=1048576".to_owned(),
         "reserve_bytes=1048576".to_owned(),
     ]
-    .into()
+    .into_iter()
+    .chain(unwritten_bytes)
+    .collect()
 }
 
 #[cfg(test)]

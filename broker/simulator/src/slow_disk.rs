@@ -1,5 +1,6 @@
 //! A disk in memory whose operations take time. What is written is under way for all of it, and may be torn.
 
+use std::cell::Cell;
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -22,6 +23,8 @@ pub(crate) struct SlowDisk {
 pub(crate) struct Pace {
     pub(crate) world: World,
     pub(crate) us_max: u64,
+    /// What each fsync and each synchronous write takes on top of that.
+    pub(crate) sync_delay: Rc<Cell<Duration>>,
 }
 
 const HANGS_ONE_IN: u64 = 2000;
@@ -35,7 +38,18 @@ impl Pace {
         }
         let hangs = self.world.below(HANGS_ONE_IN) == 0;
         let us = self.world.below(if hangs { HANG_US_MAX } else { self.us_max });
-        let over = self.world.sleep(Duration::from_micros(us));
+        self.delay(Duration::from_micros(us), begun)
+    }
+
+    fn take_synced<'a>(&self, begun: LocalFuture<'a, io::Result<()>>) -> LocalFuture<'a, io::Result<()>> {
+        match self.sync_delay.get() {
+            Duration::ZERO => self.take(begun),
+            delay => self.delay(delay, self.take(begun)),
+        }
+    }
+
+    fn delay<'a, T: 'a>(&self, delay: Duration, begun: LocalFuture<'a, T>) -> LocalFuture<'a, T> {
+        let over = self.world.sleep(delay);
         Box::pin(async move {
             over.await;
             begun.await
@@ -98,11 +112,12 @@ impl File for SlowFile {
         sync: Sync,
         class: Class,
     ) -> LocalFuture<'_, io::Result<()>> {
-        self.pace.take(self.file.write_at(position, data, sync, class))
+        let begun = self.file.write_at(position, data, sync, class);
+        if sync == Sync::Durable { self.pace.take_synced(begun) } else { self.pace.take(begun) }
     }
 
     fn sync(&self) -> LocalFuture<'_, io::Result<()>> {
-        self.pace.take(self.file.sync())
+        self.pace.take_synced(self.file.sync())
     }
 
     fn allocate(&self, position: u64, bytes: u64) -> LocalFuture<'_, io::Result<()>> {

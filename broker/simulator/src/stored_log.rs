@@ -1,9 +1,13 @@
 //! A replica as its segment files hold it, read without its broker.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use protocol::records::batch::batches;
 use storage::disk::memory::MemoryDisk;
+
+/// Acknowledged records may be only in the commit log for this long.
+pub(crate) const SEGMENT_WRITE_DELAY: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoredLog {

@@ -26,6 +26,8 @@ struct Run {
     controller_process: Option<Rc<Process>>,
     nodes: Vec<Node>,
     clients: Clients,
+    /// How often a leader provably lost a record that a follower had stored.
+    lost_tails: u32,
 }
 
 /// One run of one seed. Returns a number that is the same whenever the seed is.
@@ -33,10 +35,11 @@ struct Run {
 /// # Panics
 /// If a promise is broken.
 pub fn run(seed: u64, is_told: bool) -> u64 {
-    if is_told { told::aloud(|| run_once(seed, true)) } else { run_once(seed, false) }
+    let run = if is_told { told::aloud(|| run_once(seed, true)) } else { run_once(seed, false) };
+    run.world.digest()
 }
 
-fn run_once(seed: u64, is_told: bool) -> u64 {
+fn run_once(seed: u64, is_told: bool) -> Run {
     let world = World::new(seed, is_told);
     let cleanup = [
         "log.initial.task.delay.ms=100",
@@ -45,6 +48,7 @@ fn run_once(seed: u64, is_told: bool) -> u64 {
         "log.cleaner.dedupe.buffer.size=1048576",
     ];
     let mut run = Run::with_settings(world, &cleanup);
+    run.controller.borrow_mut().is_kafka_3 = run.random.one_in(2);
     (0..run.nodes.len()).for_each(|at| run.start(at));
     run.wait_for_all();
     run.clients.create_topics(controller::ADDRESS, 3, &[("min.insync.replicas", "2")]);
@@ -55,7 +59,7 @@ fn run_once(seed: u64, is_told: bool) -> u64 {
         run.look_after_all();
     }
     run.end();
-    run.world.digest()
+    run
 }
 
 impl Run {
@@ -82,7 +86,7 @@ impl Run {
         let brokers: Vec<SocketAddr> = nodes.iter().map(|node| node.address).collect();
         let partitions = 1 + random.below(3) as i32;
         let clients = Clients::new(&world, &brokers, partitions, History::of_a_cluster());
-        Self { world, random, controller, controller_process: Some(process), nodes, clients }
+        Self { world, random, controller, controller_process: Some(process), nodes, clients, lost_tails: 0 }
     }
 
     fn start(&mut self, at: usize) {

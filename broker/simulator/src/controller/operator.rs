@@ -88,6 +88,11 @@ impl Controller {
         self.partitions().map(|(topic, partition)| folder_name(&topic.name, partition.index)).collect()
     }
 
+    /// Of the topic's first partition.
+    pub(crate) fn leader_of(&self, topic: &str) -> i32 {
+        self.image().topics.by_name(topic).map_or(NO_LEADER, |topic| topic.partitions()[0].leader)
+    }
+
     pub(crate) fn replicas_of(&self, name: &str) -> Vec<i32> {
         let found = self.partitions().find(|(topic, it)| folder_name(&topic.name, it.index) == name);
         found.map(|(_, partition)| partition.replicas.to_vec()).unwrap_or_default()

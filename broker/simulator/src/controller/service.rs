@@ -66,7 +66,7 @@ pub(super) async fn watch_sessions(controller: Rc<RefCell<Controller>>) {
         let mut controller = controller.borrow_mut();
         let all: Vec<i32> = controller.machine.image().brokers.keys().copied().collect();
         for id in all {
-            if !controller.is_alive(id) {
+            if controller.is_due_for_fencing(id) {
                 controller.fence(id);
             }
         }

@@ -7,6 +7,7 @@ use storage::format::METADATA_LOG;
 use super::Run;
 use crate::controller::{self, Controller};
 use crate::events::EVENTS;
+use crate::history::Value;
 use crate::network::Ends;
 use crate::node::{Crash, DISK_BYTES};
 use crate::users::USERS;
@@ -18,7 +19,7 @@ impl Run {
     pub(super) fn something_happens(&mut self) {
         let at = self.random.below(self.nodes.len() as u64) as usize;
         let crash = if self.random.one_in(2) { Crash::Killed } else { Crash::PowerCut };
-        match self.random.below(28) {
+        match self.random.below(31) {
             0..3 => self.operate("other replicas lead", Controller::elect_anybody),
             3..7 => self.nodes[at].crash(crash),
             7 => {
@@ -44,6 +45,7 @@ impl Run {
             21..23 => self.lose_files(at),
             23 => self.elect_uncleanly(at),
             24..26 => self.stop_controller(),
+            26..29 => self.lose_tail(crash),
             _ => self.operate("the controller takes a snapshot", Controller::take_snapshot),
         }
         self.go_on();
@@ -61,6 +63,28 @@ impl Run {
             self.operate("other replicas lead", Controller::elect_anybody);
             self.world.run_steps(self.random.below(400));
         }
+    }
+
+    /// A leader's fsyncs hang while followers fetch from it. Then it crashes, and restarts at once.
+    fn lose_tail(&mut self, crash: Crash) {
+        let leader = self.controller.borrow().leader_of(EVENTS);
+        let Ok(at) = usize::try_from(leader - 1) else { return };
+        self.world.tell(format_args!("the fsyncs of broker {leader} hang"));
+        self.nodes[at].sync_delay.set(FENCING);
+        // The first may be in a write that the crash completes; the second waits behind it.
+        let probes = [0, 1].map(|_| Value { producer: 0, number: self.random.any() as u32 }.to_bytes());
+        for probe in &probes {
+            self.clients.send_unacknowledged(self.nodes[at].address, EVENTS, probe.clone());
+            self.world.run_for(Duration::from_millis(20 + self.random.below(200)));
+        }
+        self.nodes[at].crash(crash);
+        self.nodes[at].sync_delay.take();
+        let is_stored = |at: usize| self.nodes[at % 3].stores(&probes[1]);
+        // Searching the disks is slow, and only a test reads the count.
+        let is_lost = cfg!(test) && !is_stored(at) && (is_stored(at + 1) || is_stored(at + 2));
+        self.lost_tails += u32::from(is_lost);
+        self.start(at);
+        self.world.run_for(Duration::from_millis(self.random.below(6000)));
     }
 
     /// Between a broker and somebody else, one way or both ways.

@@ -8,7 +8,7 @@ use crate::controller::Controller;
 use crate::events::EVENTS;
 use crate::network::Ends;
 use crate::node::{Crash, Node};
-use crate::stored_log::{Cleanup, StoredLog};
+use crate::stored_log::{Cleanup, SEGMENT_WRITE_DELAY, StoredLog};
 use crate::users::USERS;
 
 /// For each condition. Long enough for sessions, backoffs and TCP retransmissions to end.
@@ -45,6 +45,8 @@ impl Run {
         self.start_all();
         self.wait_for_all();
         self.wait_until_whole();
+        // Until then the segments of all replicas may lack the same records.
+        self.world.run_for(SEGMENT_WRITE_DELAY);
         self.eventually(|run| run.difference_between_replicas());
         // A transaction that has not ended stops these readers.
         self.nodes.iter().for_each(|node| self.clients.check(node.address));

@@ -281,11 +281,15 @@ impl io::Write for Lines {
 
 /// What is logged at INFO and above during the work.
 pub(super) fn logged(work: impl FnOnce()) -> String {
+    logged_at(tracing::Level::INFO, work)
+}
+
+pub(super) fn logged_at(level: tracing::Level, work: impl FnOnce()) -> String {
     // With a single subscriber, tracing lets the first thread to reach a call site disable it for all.
     let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let lines = Lines::default();
     let writer = lines.clone();
-    let subscriber = tracing_subscriber::fmt().without_time().with_ansi(false);
+    let subscriber = tracing_subscriber::fmt().without_time().with_ansi(false).with_max_level(level);
     let _guard = subscriber.with_writer(move || writer.clone()).finish().set_default();
     work();
     String::from_utf8(lines.0.lock().unwrap().clone()).unwrap()
