@@ -178,6 +178,7 @@ mod tests {
             MetadataRecord::Topic(TopicRecord { name: "t".to_owned(), topic_id: ID.topic }),
             MetadataRecord::Partition(PartitionRecord {
                 topic_id: ID.topic,
+                partition_id: ID.index,
                 replicas: vec![broker],
                 directories: vec![directory],
                 ..Default::default()
