@@ -3,6 +3,8 @@
 
 #[path = "commit_log/costs.rs"]
 mod costs;
+#[path = "commit_log/faults.rs"]
+mod faults;
 #[path = "logs/world.rs"]
 mod world;
 

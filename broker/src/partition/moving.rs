@@ -212,7 +212,11 @@ impl Partition {
             return Err(error);
         }
         let known = log.checkpoint();
-        match log.close().await {
+        let closed = log.close().await;
+        if let Err(error) = log.revoke_committed().await {
+            tracing::warn!(partition = %self.dir, %error, "failed to revoke a moving log's records in the commit log; if it is truncated, a crash may bring them back");
+        }
+        match closed {
             Ok(entry) => Ok((log, entry)),
             Err(error) if error.passes() => {
                 self.go_on(self.home(), known).await;

@@ -72,7 +72,7 @@ impl Regions {
         self.region_bytes
     }
 
-    fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.live.len() + self.free.len()
     }
 
@@ -120,12 +120,13 @@ impl Regions {
 
     /// The write failed: the next group takes its place.
     pub(super) fn release(&mut self, slot: Slot) {
-        self.region_mut(slot.generation).used_bytes -= slot.bytes;
+        self.region_mut(slot).used_bytes -= slot.bytes;
     }
 
-    /// A log has batches up to `offset` in a region.
-    pub(super) fn register(&mut self, generation: u64, membership: &Membership, offset: i64) {
-        let (known, members) = (membership.region.get(), &mut self.region_mut(generation).members);
+    /// A log has batches up to `offset` in a group.
+    pub(super) fn register(&mut self, slot: Slot, membership: &Membership, offset: i64) {
+        let (known, generation) = (membership.region.get(), slot.generation);
+        let members = &mut self.region_mut(slot).members;
         if known.generation == generation {
             // The larger one, should the log have been truncated: that is cautious.
             members[known.index].1 = members[known.index].1.max(offset);
@@ -135,9 +136,9 @@ impl Regions {
         }
     }
 
-    fn region_mut(&mut self, generation: u64) -> &mut Region {
-        let found = self.live.iter_mut().rfind(|region| region.generation == generation);
-        found.expect("a region is not reclaimed while it is written")
+    fn region_mut(&mut self, slot: Slot) -> &mut Region {
+        let current = self.live.back_mut().filter(|region| region.generation == slot.generation);
+        current.expect("a region stays the current one while it is written")
     }
 
     pub(super) fn members(&self) -> impl Iterator<Item = Rc<dyn Member>> {

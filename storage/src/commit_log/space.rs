@@ -19,7 +19,7 @@ const REFUSALS_MAX: u32 = 10;
 const ZEROS_BYTES: usize = 256 << 10;
 /// Concurrent fsyncs share the filesystem's journal commit and the device's cache flush.
 const SYNCS_IN_FLIGHT: usize = 32;
-/// The file grows only while the disk has space for so many more regions.
+/// The file grows beyond two regions only while the disk has space for so many more regions.
 const FREE_REGIONS_MIN: u64 = 8;
 
 #[derive(Default)]
@@ -162,7 +162,9 @@ impl CommitLog {
         let (file, region_bytes) = (self.space.borrow().file(), self.regions.borrow().region_bytes());
         // Some filesystems report no size.
         let room = self.disk.space().ok().filter(|room| room.total_bytes > 0);
-        if room.is_some_and(|room| room.free_bytes < FREE_REGIONS_MIN * region_bytes) {
+        // A single region is never reclaimed, and once it is full no log could record a truncation.
+        let regions_min = if self.regions.borrow().count() > 1 { FREE_REGIONS_MIN } else { 1 };
+        if room.is_some_and(|room| room.free_bytes < regions_min * region_bytes) {
             self.space.borrow_mut().is_growth_paused = true;
             return Ok(());
         }
@@ -196,9 +198,7 @@ impl CommitLog {
     }
 
     async fn reclaim(&self) -> Result<(), Error> {
-        let (generation, _) = self.regions.borrow().oldest();
-        self.until(|| self.writer.borrow().writing != Some(generation)).await;
-        let (_, members) = self.regions.borrow().oldest();
+        let (generation, members) = self.regions.borrow().oldest();
         for batch in members.chunks(SYNCS_IN_FLIGHT) {
             for_each(batch, WRITES_IN_FLIGHT, Member::write_back).await?;
             for_each(batch, SYNCS_IN_FLIGHT, Member::sync_back).await?;

@@ -18,7 +18,7 @@ pub(crate) struct GroupId(u64);
 pub(crate) enum Staging {
     /// It is durable when [`CommitLog::commit`] of this group succeeds.
     Staged(GroupId, Flushed),
-    /// The group after this one may take it.
+    /// A later group may take it, once this one has completed.
     GroupFull(GroupId),
     Refused,
 }
@@ -31,8 +31,7 @@ pub(super) struct Writer {
     staged: Vec<Weak<dyn Member>>,
     /// An empty list, kept for its memory.
     spare: Vec<Weak<dyn Member>>,
-    /// The region of the write in flight.
-    pub(super) writing: Option<u64>,
+    is_writing: bool,
     /// All groups before this one have completed.
     completed: GroupId,
     last_failure: Option<(GroupId, Error)>,
@@ -68,6 +67,10 @@ impl CommitLog {
             if !writer.builder.is_empty() {
                 return Staging::GroupFull(writer.next);
             }
+            // If that write finds no space, it may leave its region empty, which recovery takes for a gap.
+            if writer.is_writing {
+                return Staging::GroupFull(writer.completed);
+            }
             if !regions.advance(bytes as u64) {
                 return Staging::Refused;
             }
@@ -102,11 +105,11 @@ impl CommitLog {
         self.commit(group).await
     }
 
-    /// Resolves when a group has completed; whoever comes first writes it. After a lack of space its logs take
-    /// their appends back. Any other error is final: nobody knows what is on disk.
+    /// Resolves when a group has completed; whoever comes first writes it. After a lack of space or memory its
+    /// logs take their appends back. Any other error is final: nobody knows what is on disk.
     pub(crate) async fn commit(&self, group: GroupId) -> Result<(), Error> {
         let is_completed = || self.writer.borrow().completed > group;
-        self.until(|| is_completed() || self.writer.borrow().writing.is_none()).await;
+        self.until(|| is_completed() || !self.writer.borrow().is_writing).await;
         if !is_completed() {
             self.write_group().await;
         }
@@ -133,7 +136,7 @@ impl CommitLog {
         let data = writer.builder.finish(self.salt, slot.generation, writer.sequence);
         let members = std::mem::replace(&mut writer.staged, std::mem::take(&mut writer.spare));
         writer.next.0 += 1;
-        writer.writing = Some(slot.generation);
+        writer.is_writing = true;
         writer.written.rounds += 1;
         writer.written.bytes += slot.bytes;
         (GroupWrite { commit_log: self, slot, members, outcome: None }, self.space.borrow().file(), data)
@@ -156,12 +159,12 @@ impl Drop for GroupWrite<'_> {
         let outcome = self.outcome.take().unwrap_or_else(cancelled);
         match &outcome {
             Ok(()) => {}
-            Err(error) if error.is_full() => commit_log.regions.borrow_mut().release(self.slot),
+            Err(error) if error.passes() => commit_log.regions.borrow_mut().release(self.slot),
             Err(error) => commit_log.fail(error.clone()),
         }
         for member in self.members.drain(..).filter_map(|member| member.upgrade()) {
             let offset = member.complete_commit(&outcome);
-            commit_log.regions.borrow_mut().register(self.slot.generation, member.membership(), offset);
+            commit_log.regions.borrow_mut().register(self.slot, member.membership(), offset);
         }
         {
             let mut writer = commit_log.writer.borrow_mut();
@@ -170,7 +173,7 @@ impl Drop for GroupWrite<'_> {
                 Err(error) => writer.last_failure = Some((writer.completed, error)),
             }
             writer.completed.0 += 1;
-            writer.writing = None;
+            writer.is_writing = false;
             writer.spare = std::mem::take(&mut self.members);
         }
         commit_log.wake_all();

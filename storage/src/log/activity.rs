@@ -12,7 +12,7 @@ pub(super) enum Activity {
     Write,
     /// An fsync. Of two that overlap, one may report the error of what the other then takes for synced.
     Sync,
-    /// A segment's file is created or opened.
+    /// A segment's file is created or opened, or its reserved space changes.
     Open,
     Upkeep,
     Compact,

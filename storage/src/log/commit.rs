@@ -81,6 +81,14 @@ impl Log {
         Ok(())
     }
 
+    /// For a log that was closed and is to be opened again in this run. Its successor does not know what this
+    /// commit log holds, so a crash would bring back what it truncates. Does nothing if the log's own files
+    /// lack something.
+    pub async fn revoke_committed(&self) -> Result<(), Error> {
+        assert!(self.is_running(Activity::End), "nothing more goes to the commit log");
+        if self.needs_commit_log() { Ok(()) } else { self.revoke(0).await }
+    }
+
     pub(super) async fn write_revocation(&self, end_offset: i64) -> Result<(), Error> {
         let Some(commit_log) = self.commit_log() else { return Ok(()) };
         commit_log.revoke(self.frame_head(end_offset, 0)).await

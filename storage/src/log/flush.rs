@@ -166,6 +166,8 @@ impl Log {
             files.last()
         };
         if let Some((base_offset, file, bytes)) = last {
+            // Order: not while upkeep reserves space, which would count on what the truncation gives up.
+            let _opening = self.begin(Activity::Open).await?;
             let cut = self.cut_to(&*file, bytes).await;
             if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
                 open.room.reserved = 0;

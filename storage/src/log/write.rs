@@ -54,8 +54,11 @@ impl Log {
             let written = self.write_segment(base_offset, Extent::Durable).await;
             match written {
                 Ok(_) => {}
-                // The batches stay in the tail and in the commit log.
-                Err(error) if error.passes() => return Err(error),
+                Err(error) if error.passes() => {
+                    // The batches stay in the tail and in the commit log, which has them written later.
+                    self.report_tail(false);
+                    return Err(error);
+                }
                 Err(error) => {
                     self.fence(&error);
                     return Err(error);
