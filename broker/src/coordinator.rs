@@ -41,8 +41,12 @@ pub(crate) type Question<M> = Box<dyn FnOnce(Ticket) -> <M as Machine>::Command 
 /// What comes of a question.
 pub(crate) type Answered<M> = Result<<M as Machine>::Reply, ErrorCode>;
 
-/// An answer, and the log's end that must be durable before it goes out.
-type Given<M> = Result<(<M as Machine>::Reply, i64), ErrorCode>;
+/// A request that another command answers.
+struct Parked<M: Machine> {
+    /// Gets the wait for the answer to be durable.
+    promise: Promise<LocalFuture<'static, Answered<M>>>,
+    patience: Option<Duration>,
+}
 
 /// What is to be answered, and the log's end that must be durable before.
 type Decided<M> = (Vec<Answer<<M as Machine>::Reply>>, i64);
@@ -67,7 +71,7 @@ pub(crate) struct Coordinator<M: Machine> {
     state: RefCell<State<M>>,
     next_ticket: Cell<u64>,
     /// Requests that another command answers: a join waits for its group.
-    parked: RefCell<BTreeMap<Ticket, Promise<Given<M>>>>,
+    parked: RefCell<BTreeMap<Ticket, Parked<M>>>,
     /// When the clock's next command is due, if ever.
     wakes_at: Cell<Option<Uptime>>,
     clock: MemberClock,
@@ -229,12 +233,8 @@ impl<M: Machine + 'static> Coordinator<M> {
             return self.once_durable(reply, end_offset, patience);
         }
         let (promise, promised) = promise();
-        self.parked.borrow_mut().insert(ticket, promise);
-        let this = self.clone();
-        Box::pin(async move {
-            let (reply, end_offset) = promised.await?;
-            this.once_durable(reply, end_offset, patience).await
-        })
+        self.parked.borrow_mut().insert(ticket, Parked { promise, patience });
+        Box::pin(async move { promised.await.await })
     }
 
     /// The answers to give, and the log's end that must be durable before.
@@ -356,8 +356,8 @@ impl<M: Machine + 'static> Coordinator<M> {
     fn end_generation(&self) {
         self.generation.set(self.generation.get() + 1);
         self.wakes_at.set(None);
-        for (_, promise) in self.parked.take() {
-            promise.fulfil(Err(LOST));
+        for (_, Parked { promise, .. }) in self.parked.take() {
+            promise.fulfil(Box::pin(ready_now(Err(LOST))));
         }
     }
 
@@ -409,10 +409,13 @@ impl<M: Machine + 'static> Coordinator<M> {
         }
     }
 
-    fn give(&self, answers: Vec<Answer<M::Reply>>, end_offset: i64) {
+    fn give(self: &Rc<Self>, answers: Vec<Answer<M::Reply>>, end_offset: i64) {
         for Answer { ticket, reply } in answers {
-            if let Some(promise) = self.parked.borrow_mut().remove(&ticket) {
-                promise.fulfil(Ok((reply, end_offset)));
+            let parked = self.parked.borrow_mut().remove(&ticket);
+            if let Some(Parked { promise, patience }) = parked {
+                // Order: in the turn of the append. By the time the parked task runs, a full disk may have
+                // had the records taken back, and it would wait for others at their offsets.
+                promise.fulfil(self.once_durable(reply, end_offset, patience));
             }
         }
     }

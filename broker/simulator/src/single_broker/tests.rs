@@ -11,9 +11,10 @@ use protocol::messages::{
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use reactor::host;
+use storage::disk::memory::{ENOSPC, Fault, Operation};
 
 use super::*;
-use crate::client::{Client, Coordinated};
+use crate::client::{Client, Coordinated, passes};
 use crate::clients::{TOPIC, until_done};
 use crate::consumer::fetch_request;
 use crate::producer::produce_request;
@@ -163,5 +164,40 @@ fn a_retry_is_known_after_a_start_with_fewer_cores_wherever_that_dies() {
         run.node.crash(Crash::Killed);
         run.node.start(2);
         write(&run, 1..2);
+    }
+}
+
+/// The abort's write may fail before the task that sends markers has begun to wait for it.
+#[test]
+fn an_abort_that_meets_a_full_disk_is_completed_when_there_is_space() {
+    for seed in 0..10 {
+        let mut run = Run::new(World::new(seed, false));
+        let address = run.node.address;
+        let connect =
+            async move || Client::connect_to_coordinator(&[address], Coordinated::Transaction, "t").await;
+        let init = async move || {
+            let transactional_id = Some("t".to_owned());
+            let request = InitProducerIdRequest {
+                transactional_id,
+                transaction_timeout_ms: 600_000,
+                ..Default::default()
+            };
+            let response: InitProducerIdResponse = connect().await?.ask(5, &request).await?;
+            passes(response.error_code).map(|()| response)
+        };
+        run.node.disk_us_max = 0;
+        run.node.start(1);
+        run.clients.create_topics(address, 1, &[]);
+        run.clients.wait_for("an open transaction", async move {
+            let InitProducerIdResponse { producer_id, producer_epoch, .. } = until_done(init).await;
+            let header = BatchHeader { producer_id, producer_epoch, base_sequence: 0, ..Default::default() };
+            produce(&mut until_done(connect).await, BatchHeader { transactional: true, ..header }).await;
+        });
+        run.node.disk.fail(Fault::on(Operation::Write).errno(ENOSPC).sticky());
+        for _ in 0..20 {
+            assert!(run.clients.wait_for("a refusal", async move { init().await }).is_err());
+        }
+        run.node.disk.heal();
+        run.clients.wait_for("the abort", until_done(init));
     }
 }
