@@ -277,3 +277,23 @@ fn a_fetch_of_one_ready_partition_visits_no_more_among_10_000_than_among_10() {
     let (few, many) = (visits(5), visits(5000));
     assert!((1..=2 * few).contains(&many), "{many} visits against {few}");
 }
+
+#[test]
+fn thousands_of_unknown_partitions_are_not_kept_in_a_session() {
+    let folder = Folder::new("fetch-unknown");
+    let (_broker, _producer, mut consumer) = start(&folder);
+    let mut fetch = |session_id, session_epoch, partitions: i32| {
+        let mut request = FetchRequest { session_id, session_epoch, ..fetch_request(TOPIC, 0, 0, 1000) };
+        let first = request.topics[0].partitions[0].clone();
+        request.topics[0].partitions =
+            (0..partitions).map(|partition| FetchPartition { partition, ..first.clone() }).collect();
+        let response: FetchResponse = consumer.wire.ask(VERSION, &request);
+        let named: usize = response.responses.iter().map(|topic| topic.partitions.len()).sum();
+        (response.error_code, response.session_id, named)
+    };
+    assert_eq!(fetch(0, 0, 2000), (0, 0, 2000));
+    let (_, id, _) = fetch(0, 0, 1000);
+    assert_ne!(id, 0);
+    assert_eq!(fetch(id, 1, 2000), (0, id, 1998));
+    assert_eq!(fetch(id, 2, 1), (ErrorCode::FETCH_SESSION_ID_NOT_FOUND.0, 0, 0));
+}

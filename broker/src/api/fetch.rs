@@ -131,6 +131,7 @@ impl Fetch<'_> {
         } else {
             match kind {
                 Kind::Sessionless => {}
+                Kind::Opening if members.is_oversized() => {}
                 Kind::Opening => session_id = self.open_session(members).await,
                 Kind::Incremental => members.select_news(),
             }
@@ -139,7 +140,11 @@ impl Fetch<'_> {
             response::partitions(shard, caller, header, session_id, members)
         };
         members.end_fetch(is_valid && wait_ms <= 0);
+        let is_oversized = members.is_oversized();
         match session_id {
+            0 if is_oversized => drop(lease),
+            // As after an eviction, its client goes on with a full request.
+            id if is_oversized => close_session(shard, id),
             0 => caller.left_waiting.keep(lease),
             id => lease.put_back(fetch_sessions::home(id, shard.cores), id).await,
         }

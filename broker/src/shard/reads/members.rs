@@ -75,6 +75,8 @@ pub(crate) struct Mode {
 
 /// High watermark and log start offset when the client was told nothing that it could rely on.
 const UNTOLD: [i64; 2] = [-1; 2];
+/// Room for partitions that are unknown or forbidden, in a fetcher that outlives its request.
+const SPARE_SLOTS_MAX: usize = 1024;
 
 #[derive(Debug)]
 struct Member {
@@ -103,13 +105,16 @@ pub(crate) struct Members {
     /// The partitions of the response, in order.
     response: Vec<Slot>,
     next_order: u64,
+    /// The most members that were readable at one time.
+    readable_peak: usize,
     pub(super) links: Links,
 }
 
 impl Members {
     pub(super) fn new(cores: usize) -> Self {
         let (members, free, slots, changed, response) = Default::default();
-        Self { members, free, slots, changed, response, next_order: 0, links: Links::new(cores) }
+        let links = Links::new(cores);
+        Self { members, free, slots, changed, response, next_order: 0, readable_peak: 0, links }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -118,6 +123,12 @@ impl Members {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.slots.is_empty()
+    }
+
+    /// Whether it holds too much memory to be kept. Slots are never given back, and anybody can name
+    /// partitions that do not exist. A request that replaces all members needs two slots for each.
+    pub(crate) fn is_oversized(&self) -> bool {
+        self.members.len() > 2 * self.readable_peak + SPARE_SLOTS_MAX
     }
 
     /// The members that the current fetch has touched so far.
@@ -260,6 +271,7 @@ impl Members {
             let read = route.map(|route| member.read_by(route, mode, std::mem::take(&mut refuses_next)));
             member.set_read(slot, read, &mut self.links);
         }
+        self.readable_peak = self.readable_peak.max(self.links.0.iter().map(|link| link.partitions).sum());
         is_any_visible
     }
 
