@@ -18,6 +18,8 @@ pub(super) struct Look {
     running: Vec<Running>,
     bytes_max: usize,
     bytes_left: usize,
+    /// A budget of 0 looks untouched whatever was read.
+    has_records: bool,
 }
 
 struct Running {
@@ -29,7 +31,8 @@ struct Running {
 
 impl Look {
     pub(super) fn new(bytes_max: usize, partitions: usize) -> Self {
-        Self { found: Vec::with_capacity(partitions), running: Vec::new(), bytes_max, bytes_left: bytes_max }
+        let found = Vec::with_capacity(partitions);
+        Self { found, running: Vec::new(), bytes_max, bytes_left: bytes_max, has_records: false }
     }
 
     pub(super) fn refuse(&mut self, slot: Slot, error: ErrorCode) {
@@ -46,7 +49,7 @@ impl Look {
     ) {
         let (partition, limit) =
             (subscription.partition(), bytes_max.map(|bytes| bytes.min(self.bytes_left)));
-        let outcome = partition.read(ask, limit, self.bytes_left == self.bytes_max);
+        let outcome = partition.read(ask, limit, self.is_first());
         // Order: after the read, which may move the high watermark and reports that, and before any wait.
         subscription.arm();
         let found = match outcome {
@@ -64,7 +67,13 @@ impl Look {
             }
         };
         self.bytes_left = self.bytes_left.saturating_sub(found.bytes);
+        self.has_records |= found.bytes > 0;
         self.found.push((slot, found));
+    }
+
+    /// Whether the next read may exceed its limit by returning one whole batch.
+    fn is_first(&self) -> bool {
+        self.bytes_left == self.bytes_max && !self.has_records
     }
 
     pub(super) async fn until_fewer_than(&mut self, count: usize) {
@@ -75,6 +84,7 @@ impl Look {
             self.running.retain_mut(|Running { at, reserved, reading }| {
                 let Poll::Ready(found) = reading.as_mut().poll(context) else { return true };
                 self.bytes_left = (self.bytes_left + *reserved).saturating_sub(found.bytes);
+                self.has_records |= found.bytes > 0;
                 self.found[*at].1 = found;
                 false
             });
@@ -87,5 +97,27 @@ impl Look {
     pub(super) async fn finish(mut self) -> Vec<(Slot, Found)> {
         self.until_fewer_than(1).await;
         self.found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use storage::disk::memory::Executor;
+
+    use super::*;
+
+    #[test]
+    fn a_budget_of_zero_does_not_read_a_batch_of_every_partition() {
+        let mut look = Look::new(0, 2);
+        for (at, bytes) in [0, 100].into_iter().enumerate() {
+            assert!(look.is_first());
+            look.refuse(at as Slot, ErrorCode::NONE);
+            let reading = Box::pin(ready(Found { bytes, ..Found::refused(ErrorCode::NONE) }));
+            look.running.push(Running { at, reserved: 0, reading });
+            Executor::new(1).block_on(look.until_fewer_than(1));
+        }
+        assert!(!look.is_first());
     }
 }
