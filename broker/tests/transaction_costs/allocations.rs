@@ -19,6 +19,8 @@ use crate::{PATIENCE, TOPIC, TURN};
 
 const PARTITIONS: usize = 16;
 const REQUESTS: usize = 100;
+/// Consecutive requests; few enough to fit between two rounds of periodic work on a slow machine.
+const RUN: usize = 10;
 
 #[test]
 fn a_produce_request_allocates_eight_times_plus_once_per_partition() {
@@ -34,7 +36,7 @@ fn a_produce_request_allocates_eight_times_plus_once_per_partition() {
         [(0..1, 100, 1), (1..2, 100, -1), (0..2, 100, 1), (0..2, 10_000, -1), (0..PARTITIONS, 1000, -1)];
     // Until its commit log has been created in the background, a core fsyncs each log by itself.
     let began = Instant::now();
-    while producer.allocations(0..PARTITIONS, 100, -1, 10) > 8 + PARTITIONS {
+    while producer.allocations(0..PARTITIONS, 100, -1, RUN) > 8 + PARTITIONS {
         assert!(began.elapsed() < PATIENCE, "requests to all partitions stay over the budget");
     }
     let counts = cases.map(|(partitions, value_bytes, acks)| {
@@ -94,7 +96,8 @@ impl Producer {
         Self { wire, header, sequences: [0; PARTITIONS] }
     }
 
-    /// The median of some requests: checkpoints and other periodic work go by the clock, not by requests.
+    /// The median of some requests, since periodic work goes by the clock. That alone would hide what only
+    /// every few requests allocate, so the mean of the cheapest run of requests counts if it is higher.
     fn allocations(
         &mut self,
         partitions: Range<usize>,
@@ -104,8 +107,10 @@ impl Producer {
     ) -> usize {
         let count = |_| allocations_of_others(|| self.produce(partitions.clone(), value_bytes, acks));
         let mut counts: Vec<_> = (0..requests).map(count).collect();
+        let cheapest_run: Option<usize> = counts.windows(RUN).map(|run| run.iter().sum()).min();
+        println!("partitions {partitions:?}: {counts:?}");
         counts.sort_unstable();
-        counts[requests / 2]
+        counts[requests / 2].max(cheapest_run.expect("at least one run") / RUN)
     }
 
     fn produce(&mut self, partitions: Range<usize>, value_bytes: usize, acks: i16) {
