@@ -664,6 +664,25 @@ fn corruption_of_the_last_group_of_an_earlier_region_is_reported() {
 }
 
 #[test]
+fn a_copy_with_regions_of_different_moments_is_read() {
+    let mut core = Core::new(3, 64 << 10);
+    core.warm_up();
+    let name = core.names().remove(0);
+    let mut moments = Vec::new();
+    for _ in 0..30 {
+        core.append(0, 200);
+        core.run_all();
+        moments.push(core.disk.contents(&name).unwrap());
+    }
+    for (earlier, later) in moments.iter().zip(&moments[9..]) {
+        for copied in [4096, 4096 + (16 << 10)] {
+            core.disk.put(&name, &[&earlier[..copied], &later[copied..]].concat());
+            core.left().unwrap();
+        }
+    }
+}
+
+#[test]
 fn marker_is_there_for_as_long_as_a_commit_log_is() {
     let mut core = core_with_ten(1);
     let has_marker = |core: &Core, disk: &MemoryDisk| {

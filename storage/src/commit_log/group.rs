@@ -175,6 +175,12 @@ impl Group {
         })
     }
 
+    /// The generation in a group's head at `position`, whether or not the group is whole.
+    pub(super) fn claimed_generation(bytes: &[u8], position: usize) -> Option<u64> {
+        let head = bytes.get(position..position + GROUP_HEAD_BYTES)?;
+        (head[..8] == COMMIT_LOG_MAGIC).then(|| u64::from_le_bytes(number(head, 16)))
+    }
+
     /// Ends early only if a writer was wrong: the checksum has been compared.
     pub(super) fn frames(&self) -> impl Iterator<Item = Frame> + use<> {
         let mut rest = self.frames.clone();

@@ -67,6 +67,8 @@ struct Region {
     groups: Vec<Group>,
     /// The generation of a group further behind, which was written after one that is not whole.
     stray: Option<u64>,
+    /// The generation of a live group behind them that is not whole.
+    torn: Option<u64>,
 }
 
 impl Reader<'_> {
@@ -97,16 +99,16 @@ impl Reader<'_> {
         let count = self.len.saturating_sub(BLOCK_BYTES as u64).div_ceil(head.region_bytes);
         let reads = stream::iter(0..count).map(|index| self.region(head, index));
         let mut regions: Vec<Region> = reads.buffered(REGIONS_AT_ONCE).try_collect().await?;
-        if let Some(region) = regions.iter().find(|region| region.stray.is_some()) {
-            return Err(self.gap_after(region));
-        }
-        regions.retain(|region| !region.groups.is_empty());
         regions.sort_by_key(Region::generation);
-        if regions.first().is_some_and(|first| first.generation() != Some(head.first_generation)) {
-            return Err(self.corrupt(0, "the oldest region is missing"));
-        }
-        match regions.windows(2).find(|pair| !pair[1].follows(&pair[0])) {
-            Some(pair) => Err(self.gap_after(&pair[0])),
+        // A torn group is the last of all, or was written again. A gap without one is no corruption: a copy of a
+        // running broker has regions of different moments, and each log reports what it then lacks.
+        let is_corrupt = |region: &&Region| {
+            let Some(torn) = region.torn else { return region.stray.is_some() };
+            let next = regions.iter().find(|next| next.generation().is_some_and(|next| next > torn));
+            region.stray.is_some() || next.is_some_and(|next| !next.follows(region))
+        };
+        match regions.iter().find(is_corrupt) {
+            Some(region) => Err(self.gap_after(region)),
             None => Ok(regions),
         }
     }
@@ -116,11 +118,13 @@ impl Reader<'_> {
         let is_live = |group: &Group| group.generation >= head.first_generation;
         // Most groups are small, and a reclaimed region need not be read further.
         let start = self.read(position, head.region_bytes.min(GROUP_BYTES_MAX as u64 / 16)).await?;
-        let mut region = Region { position, groups: Vec::new(), stray: None };
+        let mut region = Region { position, groups: Vec::new(), stray: None, torn: None };
         if Group::parse(head.salt, &start, 0).is_none_or(|first| is_live(&first)) {
             let bytes = self.read(position, head.region_bytes).await?;
             region.groups = whole_groups(head.salt, &bytes, is_live);
             region.find_stray(head.salt, &bytes, is_live);
+            let claimed = Group::claimed_generation(&bytes, (region.end() - position) as usize);
+            region.torn = claimed.filter(|generation| *generation >= head.first_generation);
         }
         Ok(region)
     }
@@ -132,7 +136,7 @@ impl Reader<'_> {
         for position in [0, 1].map(|index| region_position(index, half_bytes)) {
             let bytes = self.read(position, half_bytes).await?;
             let groups = whole_groups(salt, &bytes, |first| first.sequence == 0);
-            let mut half = Region { position, groups, stray: None };
+            let mut half = Region { position, groups, stray: None, torn: None };
             let (generation, count) = (half.generation(), half.groups.len());
             half.find_stray(salt, &bytes, |group| {
                 group.sequence as usize > count && generation.is_none_or(|own| own == group.generation)

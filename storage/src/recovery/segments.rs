@@ -126,13 +126,13 @@ impl Recovery<'_> {
             }
         }
         let is_cut = scanned.end.position < len;
+        if found.next.is_none() {
+            self.write_unsynced_again(&*file, &path, scanned.end.position, found).await?;
+        }
         if found.next.is_none() || is_cut {
             cut(&*file, &path, scanned.end.position).await?;
         } else {
             file.sync().await.map_err(|error| Error::io(&path, error))?;
-        }
-        if found.next.is_none() {
-            self.write_unsynced_again(&*file, &path, scanned.end.position, found).await?;
         }
         let is_sealed = found.next.is_some() && !is_cut && indexed == Some(scanned.indexes.offsets.len());
         if is_sealed {
@@ -320,7 +320,7 @@ impl Recovery<'_> {
     }
 
     /// A flush alone does not make sure of what was read: after one that failed, a later one may report success
-    /// for what is lost. Only what was written last can be in that state.
+    /// for what is lost. Only what was written last can be in that state. The caller truncates and fsyncs the file.
     async fn write_unsynced_again(
         &self,
         file: &dyn File,
@@ -339,11 +339,10 @@ impl Recovery<'_> {
             buffer.extend(&read);
             buffer.pad_to_block();
             let data = buffer.freeze();
-            file.write_at(u64::from(from), data, Sync::Durable, Class::Background).await.map_err(failed)?;
+            file.write_at(u64::from(from), data, Sync::Later, Class::Background).await.map_err(failed)?;
             from += bytes as u32;
         }
-        // The last block is whole now; its zeros go again.
-        cut(file, path, end).await
+        Ok(())
     }
 
     pub(super) async fn open(&self, path: &str) -> Result<Rc<dyn File>, Error> {
