@@ -61,7 +61,7 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { file_bytes: 128 << 20, unwritten_bytes: 32 << 20, segment_write_bytes: 1 << 20 }
+        Self { file_bytes: 128 << 20, unwritten_bytes: 24 << 20, segment_write_bytes: 1 << 20 }
     }
 }
 

@@ -17,9 +17,12 @@ use crate::disk::LocalFuture;
 use crate::log::{Flushed, Log};
 
 /// A smaller write costs a device and its filesystem more than writing the bytes twice.
-const DIRECT_BYTES_MIN: usize = 16 << 10;
+const DIRECT_BYTES_MIN: usize = 8 << 10;
 /// Up to so many pending bytes on the core the device keeps up, and the threshold is at its maximum.
-const LIGHT_LOAD_BYTES: usize = 512 << 10;
+const LIGHT_LOAD_BYTES: usize = 128 << 10;
+/// While the commit log is busy, logs write directly only so many at a time, and the others wait. A flood of small
+/// writes would starve the very work that frees it.
+const BUSY_WRITES_MAX: usize = 8;
 
 /// Who owns a log, and acts on its flushes.
 pub trait FlushObserver {
@@ -34,10 +37,13 @@ pub struct GroupCommit {
     /// See [`Log::is_stalled`].
     stalled: RefCell<Vec<Scheduled>>,
     waker: Cell<Option<Waker>>,
-    /// Pending when their direct writes began.
+    /// Logs that write directly, and what they had pending when they began.
+    direct_writes: Cell<usize>,
     direct_bytes: Cell<usize>,
     /// A moving average of the pending bytes of all logs.
     load_bytes: Cell<usize>,
+    /// The head of the queue waits for a direct write to end.
+    is_held_back: Cell<bool>,
 }
 
 struct Scheduled {
@@ -63,6 +69,10 @@ impl GroupCommit {
 
     fn enqueue(&self, scheduled: Scheduled) {
         self.queue.borrow_mut().push_back(scheduled);
+        self.wake();
+    }
+
+    fn wake(&self) {
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }
@@ -106,7 +116,8 @@ impl GroupCommit {
 
     async fn until_queued(&self) {
         poll_fn(|context| {
-            if !self.queue.borrow().is_empty() {
+            let must_wait = self.is_held_back.get() && self.direct_writes.get() >= BUSY_WRITES_MAX;
+            if !must_wait && !self.queue.borrow().is_empty() {
                 return Poll::Ready(());
             }
             self.waker.set(Some(context.waker().clone()));
@@ -115,9 +126,10 @@ impl GroupCommit {
         .await;
     }
 
-    /// Takes logs from the queue until the group is full.
+    /// Takes logs from the queue until the group is full, or they have to wait.
     fn dispatch(&self, group: &mut Group, flush_directly: &impl Fn(Scheduled)) {
-        let load_bytes = self.measure_load();
+        // Not after each direct write: the queue may be long.
+        let load_bytes = if self.is_held_back.take() { self.load_bytes.get() } else { self.measure_load() };
         loop {
             let Some(scheduled) = self.queue.borrow_mut().pop_front() else { return };
             scheduled.observer.flush_began();
@@ -135,7 +147,11 @@ impl GroupCommit {
                     group.commit = Some((commit_log, id));
                     return self.queue.borrow_mut().push_front(scheduled);
                 }
-                Staging::Refused => flush_directly(scheduled),
+                Staging::Busy if self.direct_writes.get() >= BUSY_WRITES_MAX => {
+                    self.is_held_back.set(true);
+                    return self.queue.borrow_mut().push_front(scheduled);
+                }
+                Staging::Busy | Staging::Refused => flush_directly(scheduled),
             }
         }
     }
@@ -152,9 +168,14 @@ impl GroupCommit {
     fn flush_directly(&self, scheduled: Scheduled) -> impl Future<Output = ()> {
         let bytes = scheduled.log.pending_bytes();
         self.direct_bytes.set(self.direct_bytes.get() + bytes);
+        self.direct_writes.set(self.direct_writes.get() + 1);
         async move {
             let flushed = scheduled.log.flush_directly().await;
             self.direct_bytes.set(self.direct_bytes.get() - bytes);
+            self.direct_writes.set(self.direct_writes.get() - 1);
+            if self.is_held_back.get() {
+                self.wake();
+            }
             self.finish(scheduled, flushed);
         }
     }
@@ -196,7 +217,7 @@ mod tests {
     #[test]
     fn threshold_falls_gradually_as_load_rises() {
         let at = |load_kib: usize| threshold(256 << 10, load_kib << 10) >> 10;
-        assert_eq!([0, 512, 640, 1024, 4096, 8192, 65536].map(at), [256, 256, 204, 128, 32, 16, 16]);
+        assert_eq!([0, 128, 160, 256, 1024, 4096, 65536].map(at), [256, 256, 204, 128, 32, 8, 8]);
         assert_eq!(threshold(0, 1 << 30), 0);
     }
 }

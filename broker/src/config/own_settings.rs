@@ -51,7 +51,7 @@ pub(crate) const OWN_SETTINGS: &[OwnSetting] = &[
         "Memory of a core for the newest records of its logs, from which readers at the end are served."),
     core("commit_log_bytes", Long, Text("134217728"), AtLeast(0), High, Honoured,
         "Size to which a core's commit log may grow in each data directory; 0 for none. A larger one fsyncs segments less often, and takes longer to read after a crash."),
-    core("unwritten_bytes", Long, Text("33554432"), AtLeast(0), Medium, Honoured,
+    core("unwritten_bytes", Long, Text("25165824"), AtLeast(0), Medium, Honoured,
         "Memory of a core for acknowledged records that are in its commit log and not yet in their segments. With many partitions, more of it makes segment writes fewer and larger."),
     core("segment_write_bytes", Long, Text("1048576"), Between(0, 2 << 20), Medium, Honoured,
         "How much a partition gathers before it is written to its segment. With 0, records are in their segment and fsynced before they are acknowledged, so Apache Kafka can start after a crash without `millstream recover`; with many partitions that is much slower."),

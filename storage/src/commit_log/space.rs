@@ -181,12 +181,14 @@ impl CommitLog {
         zeros.whole()[..ZEROS_BYTES].fill(0);
         zeros.set_len(ZEROS_BYTES);
         let zeros = zeros.freeze();
-        for from in (0..bytes).step_by(ZEROS_BYTES) {
+        let write = |from: u64| {
             let part = zeros.slice(..ZEROS_BYTES.min((bytes - from) as usize));
             // Durable each: a group commit would have to wait for what gathers in the device's cache.
-            file.write_at(start + from, part, Sync::Durable, Class::Background).await?;
-        }
-        Ok(())
+            file.write_at(start + from, part, Sync::Durable, Class::Background)
+        };
+        let writes =
+            stream::iter((0..bytes).step_by(ZEROS_BYTES)).map(write).buffer_unordered(WRITES_IN_FLIGHT);
+        writes.fold(Ok(()), |first: io::Result<()>, next| async { first.and(next) }).await
     }
 
     async fn write_head(&self, file: &dyn File, first_generation: u64) -> io::Result<()> {

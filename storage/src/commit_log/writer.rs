@@ -20,6 +20,8 @@ pub(crate) enum Staging {
     Staged(GroupId, Flushed),
     /// A later group may take it, once this one has completed.
     GroupFull(GroupId),
+    /// It has no space, or the tails have no memory, until its upkeep has caught up.
+    Busy,
     Refused,
 }
 
@@ -48,7 +50,7 @@ impl CommitLog {
         batches: impl ExactSizeIterator<Item = &'a [u8]>,
     ) -> Staging {
         if self.backlog.borrow().is_over_budget() {
-            return Staging::Refused;
+            return Staging::Busy;
         }
         let staging = self.stage_frame(head, batches);
         if let Staging::Staged(..) = staging {
@@ -72,7 +74,7 @@ impl CommitLog {
                 return Staging::GroupFull(writer.completed);
             }
             if !regions.advance(bytes as u64) {
-                return Staging::Refused;
+                return if bytes as u64 > regions.region_bytes() { Staging::Refused } else { Staging::Busy };
             }
         }
         let flushed = Flushed::committed(batches.len(), head.bytes);
@@ -90,8 +92,10 @@ impl CommitLog {
                 Staging::Staged(group, _) => return self.commit_soon(group).await,
                 // Its outcome concerns its own logs.
                 Staging::GroupFull(group) => drop(self.commit(group).await),
-                Staging::Refused if has_made_space => return Err(self.failure().unwrap_or(Error::Full)),
-                Staging::Refused => {
+                Staging::Busy | Staging::Refused if has_made_space => {
+                    return Err(self.failure().unwrap_or(Error::Full));
+                }
+                Staging::Busy | Staging::Refused => {
                     has_made_space = true;
                     self.make_space_now().await;
                 }

@@ -214,7 +214,7 @@ impl State {
     /// Durable batches are undone only for a checkpoint, and only back to the end of a segment write. That takes
     /// each producer's first batch since then, so the others among those from `offset` on are dropped.
     fn thin_undo(&mut self, offset: i64) {
-        let from = self.undo.partition_point(|undo| undo.last_offset < offset);
+        let from = self.undo.iter().rposition(|undo| undo.last_offset < offset).map_or(0, |at| at + 1);
         let mut kept = from;
         for at in from..self.undo.len() {
             let undo = &self.undo[at];

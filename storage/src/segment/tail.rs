@@ -20,6 +20,7 @@ pub(crate) const WRITE_BYTES_MAX: usize = 4 << 20;
 const BUFFER_BYTES_MAX: usize = 1 << 20;
 /// Small batches share allocations of up to this size.
 const SHARED_BYTES_MAX: usize = 64 << 10;
+const RECENT_BATCHES: usize = 32;
 const BLOCK: u32 = BLOCK_BYTES as u32;
 
 /// Where a batch begins, and its first offset.
@@ -128,7 +129,12 @@ impl Tail {
 
     /// The batch that holds `offset`, or else the next one, and all that follow.
     pub(crate) fn batches_from(&self, offset: i64) -> impl ExactSizeIterator<Item = &TailBatch> {
-        self.batches.range(self.batches.partition_point(|batch| batch.mark.end.offset <= offset)..)
+        // It is nearly always one of the last, and a binary search would miss the cache at every step.
+        let is_before = |batch: &TailBatch| batch.mark.end.offset <= offset;
+        let recent = self.batches.iter().rev().take(RECENT_BATCHES).position(is_before);
+        let first =
+            recent.map_or_else(|| self.batches.partition_point(is_before), |at| self.batches.len() - at);
+        self.batches.range(first..)
     }
 
     /// What has to be read from the file before the first write: its last, partial block.

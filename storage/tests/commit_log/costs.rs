@@ -38,7 +38,11 @@ struct Core {
 impl Core {
     /// Every log has its file, with space reserved.
     fn new(logs: i32, limits: Limits) -> Self {
-        let (disk, executor) = (MemoryDisk::new(1).immediate(), Executor::new(1));
+        Self::on(MemoryDisk::new(1).immediate(), logs, limits)
+    }
+
+    fn on(disk: MemoryDisk, logs: i32, limits: Limits) -> Self {
+        let executor = Executor::new(1);
         let commit_log = CommitLog::with_limits(Rc::new(disk.clone()), 0, 1, 99, limits);
         executor.block_on(commit_log.prepare()).unwrap();
         let cache = Rc::new(TailCache::new(32 << 20));
@@ -146,15 +150,15 @@ fn large_appends_are_written_once() {
 
 #[test]
 fn the_higher_the_load_the_more_is_written_once() {
-    let committed = [4, 64].map(|batches| {
+    let committed = [2, 64].map(|batches| {
         let mut core = Core::new(batches as i32, Limits::default());
-        let batch = batch(1, 120_000, NOW_MS);
+        let batch = batch(1, 50_000, NOW_MS);
         (0..5).for_each(|_| core.produce(batches, &batch));
         let before = core.commit_log.written().frames;
         core.produce(batches, &batch);
         core.commit_log.written().frames - before
     });
-    assert_eq!(committed, [4, 0]);
+    assert_eq!(committed, [2, 0]);
 }
 
 #[test]
@@ -170,6 +174,22 @@ fn tails_keep_to_their_budget_even_if_nothing_is_written_in_the_background() {
         most = most.max(core.commit_log.unwritten_bytes());
     }
     assert!((100_000..110_000).contains(&most), "{most}");
+}
+
+#[test]
+fn logs_wait_for_a_busy_commit_log_instead_of_flooding_the_device() {
+    let core = Core::on(MemoryDisk::new(1), 200, Limits { unwritten_bytes: 0, ..Limits::default() });
+    for log in &core.logs {
+        log.append(&batch(1, 100, NOW_MS), stamp(), NOW_MS).unwrap();
+        core.group_commit.schedule(log, core.observer.clone());
+    }
+    let mut most = 0;
+    while core.executor.step() {
+        let is_writing = |log: &&Rc<Log>| log.durable_offset() < log.end_offset() && !log.needs_flush();
+        most = most.max(core.logs.iter().filter(is_writing).count());
+    }
+    assert_eq!(most, 8);
+    assert!(core.logs.iter().all(|log| log.durable_offset() == log.end_offset()));
 }
 
 #[test]
