@@ -122,9 +122,11 @@ impl Reader<'_> {
         if Group::parse(head.salt, &start, 0).is_none_or(|first| is_live(&first)) {
             let bytes = self.read(position, head.region_bytes).await?;
             region.groups = whole_groups(head.salt, &bytes, is_live);
-            region.find_stray(head.salt, &bytes, is_live);
+            // In a copy the head may be older than the region, and still count what that has overwritten.
+            let oldest = region.generation().unwrap_or(head.first_generation);
+            region.find_stray(head.salt, &bytes, |group| group.generation >= oldest);
             let claimed = Group::claimed_generation(&bytes, (region.end() - position) as usize);
-            region.torn = claimed.filter(|generation| *generation >= head.first_generation);
+            region.torn = claimed.filter(|generation| *generation >= oldest);
         }
         Ok(region)
     }
