@@ -26,12 +26,14 @@ pub(super) struct Regions {
     has_overflowed: bool,
 }
 
+/// A log with batches in a region, and where the last of those ends.
+pub(super) type Participant = (Weak<dyn Member>, i64);
+
 struct Region {
     index: u64,
     generation: u64,
     used_bytes: u64,
-    /// The logs with batches in it, and where the last of those ends.
-    members: Vec<(Weak<dyn Member>, i64)>,
+    members: Vec<Participant>,
 }
 
 /// The last region that a log has batches in, and its place among the members.
@@ -159,7 +161,7 @@ impl Regions {
     }
 
     /// The generation of the oldest region, and its members.
-    pub(super) fn oldest(&self) -> (u64, Vec<(Weak<dyn Member>, i64)>) {
+    pub(super) fn oldest(&self) -> (u64, Vec<Participant>) {
         let oldest = self.live.front().expect("there is one to reclaim");
         (oldest.generation, oldest.members.clone())
     }

@@ -1,12 +1,12 @@
 //! Space for groups: creates the file, grows it, and reclaims its oldest region.
 
 use std::io;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt};
 
 use super::group::FileHead;
-use super::regions::Step;
+use super::regions::{Participant, Step};
 use super::upkeep::WRITES_IN_FLIGHT;
 use super::{CommitLog, MARKER, Member};
 use crate::Error;
@@ -220,7 +220,7 @@ impl CommitLog {
 type Work = fn(Rc<dyn Member>, i64) -> LocalFuture<'static, Result<(), Error>>;
 
 /// Runs all to their end. Fails if one did whose log still needs the commit log.
-async fn for_each(members: &[(Weak<dyn Member>, i64)], in_flight: usize, work: Work) -> Result<(), Error> {
+async fn for_each(members: &[Participant], in_flight: usize, work: Work) -> Result<(), Error> {
     let members = members.iter().filter_map(|(member, offset)| Some((member.upgrade()?, *offset)));
     let run = |(member, offset): (Rc<dyn Member>, i64)| async move {
         let done = work(Rc::clone(&member), offset).await;

@@ -133,6 +133,7 @@ mod tests {
     }
 
     /// Finishes after some milliseconds.
+    #[allow(clippy::async_yields_async, reason = "the wait for durability follows the append")]
     fn slow(time_ms: u64) -> Appending {
         Appending::deferred(async move {
             host().sleep(Duration::from_millis(time_ms)).await;
