@@ -14,7 +14,7 @@ use protocol::ids::Uuid;
 use reactor::{Pin, Plan, host};
 use storage::Error;
 use storage::cache::TailCache;
-use storage::catalogue::{self, Known};
+use storage::catalogue::{self, Entry, Known, RecoveryPoint};
 use storage::checkpoint::write_atomically;
 use storage::commit_log::{Frame, remove_marker};
 use storage::disk::Disk;
@@ -76,6 +76,8 @@ struct Replayed {
 struct OpenDir {
     disk: Rc<dyn Disk>,
     catalogue: Known,
+    /// False if Apache Kafka may have changed the files since the catalogue was written.
+    is_catalogue_current: bool,
     /// Set once the file is durable that has the next start raise all leader epochs.
     wants_new_epochs: OnceCell<()>,
 }
@@ -136,11 +138,14 @@ impl Recovery {
         // which the next start would trust the catalogue and not look for more records.
         LastStop::take(&**disk).await?;
         // Only the metadata log tells whether Apache Kafka has changed the files since a catalogue was written.
-        let catalogue = match self.metadata.as_ref().and_then(|metadata| metadata.epochs) {
-            Some(epochs) => catalogue::read_all(&**disk, self.dirs[dir].1, epochs.ours_since).await?,
-            None => Known::default(),
-        };
-        Ok(OpenDir { disk: disk.clone(), catalogue, wants_new_epochs: OnceCell::new() })
+        let since = self.metadata.as_ref().and_then(|metadata| metadata.epochs).map(|it| it.ours_since);
+        let mut catalogue = catalogue::read_all(&**disk, self.dirs[dir].1, since.unwrap_or(0)).await?;
+        let is_outdated = catalogue.entries.is_empty() && !catalogue.outdated.is_empty();
+        if is_outdated {
+            catalogue = catalogue::read_all(&**disk, self.dirs[dir].1, 0).await?;
+        }
+        let is_catalogue_current = since.is_some() && !is_outdated;
+        Ok(OpenDir { disk: disk.clone(), catalogue, is_catalogue_current, wants_new_epochs: OnceCell::new() })
     }
 
     fn failed(&self, dir: usize) -> impl Fn(Error) -> ServerError {
@@ -173,6 +178,25 @@ fn assign(found: Vec<PartitionFrames>, layout: &Layout<'_>, report: &mut Report)
 }
 
 impl OpenDir {
+    /// As much of the log's catalogue entry as can be relied on.
+    fn entry(&self, replay: &Replay, layout: &Layout<'_>) -> Option<Entry> {
+        let log = &replay.log;
+        let entry = self.catalogue.entries.get(&(log.topic.clone(), log.partition))?;
+        if self.is_catalogue_current {
+            let is_assigned = layout.is_assigned(log, replay.dir);
+            return is_assigned.then(|| Entry { is_clean: false, ..entry.clone() });
+        }
+        // Without a recovery point, damage to old records may pass for a torn write, and all that follows it is
+        // truncated. One that is outdated truncates nothing.
+        layout.is_stored(log).then(|| Entry {
+            topic: entry.topic.clone(),
+            partition: entry.partition,
+            topic_id: entry.topic_id,
+            recovery: RecoveryPoint { offset: entry.recovery.offset, ..RecoveryPoint::default() },
+            ..Entry::default()
+        })
+    }
+
     async fn replay(
         &self,
         replay: &mut Replay,
@@ -180,9 +204,7 @@ impl OpenDir {
         cache: Rc<TailCache>,
     ) -> Result<Replayed, Error> {
         let (dir, now_ms) = (&replay.log, host().wall_ms());
-        let entry = self.catalogue.entries.get(&(dir.topic.clone(), dir.partition));
-        let entry = entry.filter(|_| layout.is_assigned(dir, replay.dir));
-        let entry = entry.map(|entry| catalogue::Entry { is_clean: false, ..entry.clone() });
+        let entry = self.entry(replay, layout);
         let log = Log::open(self.disk.clone(), dir.clone(), layout.config(dir), entry, cache, now_ms).await?;
         let end_offset = log.end_offset();
         let given_up = log.replay(std::mem::take(&mut replay.frames), now_ms).await?;

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::process::{Command, Output};
 
+use storage::format::METADATA_LOG;
+
 use crate::commit_log::{PARTITIONS, ROUNDS, TOPIC, check, copied, crashed, files, has_marker, produce};
 use crate::deletion::delete;
 use crate::process::Server;
@@ -78,4 +80,24 @@ fn a_clean_shutdown_marker_beside_commit_logs_is_removed() {
     assert!(!marker.exists());
     server.start_again();
     check(&server, &acked);
+}
+
+/// A blank sector looks like a torn write, unless it is known to lie below the recovery point.
+#[test]
+fn old_damage_truncates_nothing_when_the_metadata_log_is_not_named() {
+    let (mut server, mut acked) = (Server::start("recover-old-damage", &["--shards", "1"]), BTreeMap::new());
+    Wire::connect(server.address()).create_topic(TOPIC, PARTITIONS);
+    produce(&server, 0, &mut acked);
+    assert!(server.stop().success());
+    server.start_again();
+    produce(&server, 1, &mut acked);
+    server.kill();
+    assert!(has_marker(&server));
+    let segment = server.data().join(format!("{TOPIC}-0/00000000000000000000.log"));
+    let mut damaged = fs::read(&segment).expect("a segment");
+    damaged[512..1024].fill(0);
+    fs::write(&segment, &damaged).expect("nobody uses it now");
+    fs::remove_dir_all(server.data().join(METADATA_LOG)).expect("it is in the data directory");
+    let done = recover(&server);
+    assert!(fs::read(&segment).expect("a segment").starts_with(&damaged[..2048]), "{done:?}");
 }

@@ -109,6 +109,11 @@ impl<'a> Layout<'a> {
         Ok(Some((dir, topic.name.to_string())))
     }
 
+    /// Whether the log has a directory.
+    pub(super) fn is_stored(&self, log: &LogDir) -> bool {
+        self.stored.contains_key(&PartitionId { topic: log.topic_id, index: log.partition })
+    }
+
     /// Whether the metadata has the log in this data directory. If not, it was moved there by hand, and that
     /// directory's catalogue may describe an earlier copy.
     pub(super) fn is_assigned(&self, log: &LogDir, dir: usize) -> bool {
