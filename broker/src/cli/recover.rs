@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use cluster::metadata::Overrides;
+use reactor::Kind;
 use storage::checkpoint::{MetaProperties, parse_meta_properties};
 use storage::format::{META_PROPERTIES, METADATA_LOG};
 
@@ -65,7 +66,7 @@ struct Directory {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     logging::start(arguments.log_format);
-    let (paths, statics) = configured(arguments)?;
+    let (paths, statics, reactor) = configured(arguments)?;
     // As at a start, a failed disk does not hold up the others.
     let (mut dirs, mut problems) = (Vec::new(), Vec::new());
     let mut seen = BTreeSet::new();
@@ -78,7 +79,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
     }
     check_one_node(&dirs)?;
-    let report = recover(&dirs, statics)?;
+    let report = recover(&dirs, statics, reactor)?;
     let printed = print(&dirs, &report);
     problems.extend(report.failures.iter().map(|failure| format!("failed to replay {failure}")));
     if problems.is_empty() {
@@ -91,11 +92,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .next("correct this and run the command again, or start Millstream and stop it"))
 }
 
-/// The data directories, and the broker's defaults for topics.
-fn configured(arguments: &Arguments) -> Result<(Vec<PathBuf>, Overrides), Failure> {
+/// The data directories, the broker's defaults for topics, and its reactor.
+fn configured(arguments: &Arguments) -> Result<(Vec<PathBuf>, Overrides, Kind), Failure> {
     let Arguments { data_dirs, config, dev, settings, defaults, .. } = arguments;
     if !data_dirs.is_empty() && config.is_none() && settings.is_empty() && defaults.is_empty() {
-        return Ok((data_dirs.clone(), Overrides::default()));
+        return Ok((data_dirs.clone(), Overrides::default(), Kind::Auto));
     }
     let command_line = CommandLine {
         dev: *dev,
@@ -106,7 +107,7 @@ fn configured(arguments: &Arguments) -> Result<(Vec<PathBuf>, Overrides), Failur
     };
     let config = start::configured(config.as_deref(), &command_line).map_err(Failure::usage)?;
     let paths = config.log_dirs.iter().chain(data_dirs).chain(&config.metadata_log_dir);
-    Ok((paths.cloned().collect(), config.statics.clone()))
+    Ok((paths.cloned().collect(), config.statics.clone(), config.reactor))
 }
 
 impl Directory {
@@ -140,7 +141,7 @@ fn check_one_node(dirs: &[Directory]) -> Result<(), Failure> {
     Err(Failure::usage(text).next("run the command once for each broker"))
 }
 
-fn recover(dirs: &[Directory], statics: Overrides) -> Result<Report, Failure> {
+fn recover(dirs: &[Directory], statics: Overrides, reactor: Kind) -> Result<Report, Failure> {
     let left: Vec<&Path> = dirs.iter().flat_map(|dir| dir.commit_logs.paths()).collect();
     if left.is_empty() {
         // A running broker may create a commit log at any moment. Nothing is written, not even a lock file.
@@ -155,7 +156,8 @@ fn recover(dirs: &[Directory], statics: Overrides) -> Result<Report, Failure> {
     let locks = dirs.iter().map(|dir| DirLock::exclusive(&dir.path).map_err(|error| dir.lock_failed(&error)));
     let _locks = locks.collect::<Result<Vec<_>, _>>()?;
     let with_id = |dir: &Directory| (dir.path.clone(), dir.identity.directory_id.unwrap_or_default());
-    let recovery = Recovery { dirs: dirs.iter().map(with_id).collect(), metadata: metadata(dirs, statics) };
+    let metadata = metadata(dirs, statics);
+    let recovery = Recovery { dirs: dirs.iter().map(with_id).collect(), metadata, reactor };
     let next = "do not start Apache Kafka; correct this and run the command again";
     recovery.run().map_err(|error| Failure::failed(error.to_string()).next(next))
 }
@@ -196,4 +198,22 @@ fn print(dirs: &[Directory], report: &Report) -> Result<(), Failure> {
         output.line(&format!("{}: {state}", dir.path.display()))?;
     }
     output.flush()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_configured_reactor_is_used() {
+        let arguments = Arguments {
+            data_dirs: Vec::new(),
+            config: None,
+            dev: true,
+            settings: vec!["reactor=portable".to_owned()],
+            defaults: Vec::new(),
+            log_format: LogFormat::default(),
+        };
+        assert!(matches!(configured(&arguments), Ok((_, _, Kind::Portable))));
+    }
 }

@@ -11,7 +11,7 @@ use std::sync::{Arc, mpsc};
 
 use futures_util::{StreamExt, stream};
 use protocol::ids::Uuid;
-use reactor::{Pin, Plan, host};
+use reactor::{Kind, Pin, Plan, host};
 use storage::Error;
 use storage::cache::TailCache;
 use storage::catalogue::{self, Entry, Known, RecoveryPoint};
@@ -41,6 +41,7 @@ pub(crate) struct Recovery {
     pub(crate) dirs: Vec<(PathBuf, Uuid)>,
     /// None if none of them has a readable metadata log.
     pub(crate) metadata: Option<NodeMetadata>,
+    pub(crate) reactor: Kind,
 }
 
 #[derive(Debug, Default)]
@@ -85,8 +86,8 @@ struct OpenDir {
 impl Recovery {
     pub(crate) fn run(self) -> Result<Report, ServerError> {
         signals::outlive_file_size_limit()?;
-        let plan =
-            Plan { pin: Pin::Off, ..Plan::new(1, self.dirs.iter().map(|dir| dir.0.clone()).collect()) };
+        let paths = self.dirs.iter().map(|dir| dir.0.clone()).collect();
+        let plan = Plan { kind: self.reactor, pin: Pin::Off, ..Plan::new(1, paths) };
         let (recovery, (sender, receiver)) = (Arc::new(self), mpsc::channel());
         let main = move || -> storage::disk::LocalFuture<'static, ()> {
             let (recovery, sender) = (recovery.clone(), sender.clone());
