@@ -507,6 +507,7 @@ fn honoured_settings_change_what_the_broker_starts_with() {
             }
             ("listeners", _) => "'PLAINTEXT://:1'",
             ("advertised.listeners", _) => "'PLAINTEXT://h:1'",
+            ("segment_write_bytes", _) => "0",
             ("listener.security.protocol.map", _) => {
                 let with_map = "listeners = 'A://:1'\nlistener.security.protocol.map = 'A:PLAINTEXT'";
                 assert_ne!(shown(with_map), before);
