@@ -542,3 +542,15 @@ fn idle_log_takes_little_memory() {
     let disk = MemoryDisk::new(1);
     assert_eq!(disk.paths().len(), 0);
 }
+
+/// Apache Kafka's cleaner leaves such.
+#[test]
+fn empty_segments_are_passed_over_before_they_are_sealed() {
+    let world = World::new(1);
+    let last = stamped(&batch(1, 10, NOW_MS), 20);
+    for (base_offset, content) in [(0, &[][..]), (10, &[]), (20, &last)] {
+        world.disk.put(&format!("{}/{base_offset:020}.log", world::dir().folder()), content);
+    }
+    let log = world.open(None);
+    assert_eq!(world.read(&log, 0, 1000).unwrap().parts, [last]);
+}

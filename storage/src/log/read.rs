@@ -309,8 +309,8 @@ impl State {
     pub(super) fn is_in_file(&self, offset: i64) -> bool {
         let Some(at) = self.segment_of(offset) else { return true };
         let open = self.segments[at].open.as_ref();
-        // Offsets may be missing between two segments, and nothing follows a tail in a file.
-        let is_followed = self.segments.get(at + 1).is_some_and(|next| next.written_bytes() > 0);
+        // Compaction leaves gaps and empty segments, and nothing follows a tail in a file.
+        let is_followed = self.segments[at + 1..].iter().any(|later| later.written_bytes() > 0);
         is_followed || open.is_none_or(|open| offset < open.tail.written().end.offset)
     }
 
