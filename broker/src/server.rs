@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, Mutex, OnceLock, mpsc};
 
 use cluster::data_dirs::DataDir;
 use cluster::groups::Groups;
@@ -115,9 +115,11 @@ pub(crate) fn run(mut config: Config) -> Result<(), ServerError> {
         is_open: is_open.clone(),
         started,
     });
+    // Order: before the cores, whose helpers may take all threads that a limit leaves, and which let clients in.
+    let cores = Arc::new(OnceLock::new());
+    signals::stop_on_signal(cores.clone(), is_open, config.shutdown_timeout())?;
     let machine = reactor::start(plan, Arc::new(move || Box::pin(core(start.clone()))))?;
-    // Order: before clients can come, or a stop that follows at once would be a kill.
-    signals::stop_on_signal(machine.handle(), is_open, config.shutdown_timeout())?;
+    cores.get_or_init(|| machine.handle());
     let listening = match when_started.recv() {
         Ok(Ok(listening)) => listening,
         Ok(Err(error)) => {

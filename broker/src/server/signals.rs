@@ -1,8 +1,8 @@
 //! SIGTERM and SIGINT: the first stops gracefully, the second at once. Before clients are let in the first ends the start.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
@@ -23,7 +23,11 @@ pub(crate) fn outlive_file_size_limit() -> io::Result<()> {
 }
 
 /// Watches from a thread of its own, so that a stuck core cannot keep the process from ending. `is_open`: clients are let in.
-pub(crate) fn stop_on_signal(handle: Handle, is_open: Arc<AtomicBool>, patience: Duration) -> io::Result<()> {
+pub(crate) fn stop_on_signal(
+    cores: Arc<OnceLock<Handle>>,
+    is_open: Arc<AtomicBool>,
+    patience: Duration,
+) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (mut terminate, mut interrupt) = {
         let _inside = runtime.enter();
@@ -38,7 +42,7 @@ pub(crate) fn stop_on_signal(handle: Handle, is_open: Arc<AtomicBool>, patience:
             }
             tracing::info!("stopping; a second signal stops at once");
             systemd::stopping();
-            super::stop(&handle);
+            super::stop(cores.wait());
             if tokio::time::timeout(patience, wait(&mut terminate, &mut interrupt)).await.is_err() {
                 tracing::error!(
                     ?patience,
