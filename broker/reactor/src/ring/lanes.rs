@@ -59,7 +59,7 @@ impl Lanes {
     }
 }
 
-/// Transfers of each lane that may be under way at once: background work leaves the device to appends.
+/// Transfers of each lane that may be in flight at once: background work leaves the device to appends.
 const DEPTHS: [usize; 4] = [128, 32, 4, FSYNCS_MAX];
 /// And their bytes: an append waits in the device behind what is there already. Enough to keep a fast one busy. With a half or a
 /// quarter of the reads, producers beside a consumer that catches up were answered no sooner.
