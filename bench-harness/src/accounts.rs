@@ -1,7 +1,7 @@
-//! Every record accounted for: what was acknowledged and what arrived, number by number.
+//! Record accounting: compares acknowledged records with consumed records, by sequence number.
 //!
-//! A producer numbers its records by partition without gaps, so that a set of a few ranges says all of what was acknowledged or
-//! seen, however many records there were.
+//! A producer numbers its records per partition without gaps, so a few ranges describe everything that was
+//! acknowledged or consumed, however many records there were.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -9,15 +9,15 @@ use std::fmt;
 
 use crate::payload::Stamp;
 
-/// A set of sequence numbers, as ranges that neither overlap nor touch.
+/// A set of sequence numbers, stored as ranges that neither overlap nor touch.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Numbers {
-    /// From, and the first one after; rising.
+    /// Half-open ranges, in ascending order.
     spans: Vec<(u64, u64)>,
 }
 
 impl Numbers {
-    /// Adds one and says whether it was new.
+    /// Inserts a number. Returns whether it was new.
     #[inline]
     pub(crate) fn insert(&mut self, number: u64) -> bool {
         if let Some(last) = self.spans.last_mut()
@@ -33,7 +33,7 @@ impl Numbers {
         true
     }
 
-    /// Adds all from `from` to before `to`.
+    /// Inserts `from..to`.
     pub(crate) fn insert_range(&mut self, from: u64, to: u64) {
         if from >= to {
             return;
@@ -58,7 +58,7 @@ impl Numbers {
         self.spans.get(at).is_some_and(|span| span.0 <= number)
     }
 
-    /// The first number after all of the set.
+    /// One past the highest number in the set.
     pub(crate) fn end(&self) -> u64 {
         self.spans.last().map_or(0, |span| span.1)
     }
@@ -77,7 +77,7 @@ impl Numbers {
         }
     }
 
-    /// What is in here and not in `other`.
+    /// Returns the numbers that are in this set and not in `other`.
     pub(crate) fn without(&self, other: &Self) -> Self {
         let mut left = Self::default();
         let mut holes = other.spans.iter().peekable();
@@ -118,14 +118,14 @@ impl fmt::Debug for Numbers {
     }
 }
 
-/// One producer's numbers in one partition.
+/// Identifies the records of one producer in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Stream {
     pub(crate) slot: u32,
     pub(crate) producer: u32,
 }
 
-/// What was acknowledged, by stream.
+/// The sequence numbers of acknowledged records, by stream.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Acknowledged {
     streams: BTreeMap<Stream, Numbers>,
@@ -139,16 +139,16 @@ impl Acknowledged {
     }
 }
 
-/// What one consumer saw.
+/// The records that one consumer received.
 #[derive(Debug)]
 pub(crate) struct Ledger {
     run: u32,
-    /// Where a stream stands in `seen`. Records come in batches of one stream, so the last place is mostly the next.
+    /// Each stream's index in `seen`. A batch holds a single stream, so `last` caches the latest lookup.
     places: HashMap<Stream, usize>,
     last: Option<(Stream, usize)>,
     seen: Vec<Numbers>,
     slots: Vec<SlotCounts>,
-    /// Deleted on purpose before they were read: what is missing there is nobody's fault.
+    /// Slots in which retention deleted unread records. Records missing there do not count as lost.
     excused: BTreeSet<u32>,
     pub(crate) delivered: u64,
 }
@@ -160,7 +160,7 @@ struct SlotCounts {
     corrupted: u64,
 }
 
-/// What became of one delivery.
+/// The classification of one consumed record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Delivery {
     First,
@@ -182,11 +182,12 @@ impl Ledger {
         }
     }
 
-    /// A value that came out of a slot; None for one that is not what anybody sent.
+    /// Records a value consumed from `slot`. `stamp` is `None` if the value is not one that a producer sent.
     #[inline]
     pub(crate) fn deliver(&mut self, slot: u32, stamp: Option<&Stamp>) -> Delivery {
         let counts = &mut self.slots[slot as usize];
-        // Kafka: a partition is a log of its own. A record in another one than it was sent to is nobody's.
+        // Kafka: each partition is a separate log, so a record found in another partition than it was sent to
+        // is corrupt.
         let Some(stamp) = stamp.filter(|stamp| stamp.run == self.run && stamp.slot == slot) else {
             counts.corrupted += 1;
             return Delivery::Corrupted;
@@ -215,12 +216,12 @@ impl Ledger {
         Delivery::First
     }
 
-    /// Records that came in a batch nobody can read.
+    /// Counts the records of an unreadable batch as corrupt.
     pub(crate) fn corrupted(&mut self, slot: u32, records: u64) {
         self.slots[slot as usize].corrupted += records;
     }
 
-    /// Nothing of a slot counts as missing any more.
+    /// Stops counting missing records of `slot` as lost.
     pub(crate) fn excuse(&mut self, slot: u32) {
         self.excused.insert(slot);
     }
@@ -229,7 +230,7 @@ impl Ledger {
         self.excused.len()
     }
 
-    /// Takes in what another member of the group saw; returns how many of these records were seen here already.
+    /// Merges the ledger of another group member. Returns the number of records that both members received.
     fn join(&mut self, other: Self) -> u64 {
         let mut again = 0;
         for (stream, place) in other.places {
@@ -261,8 +262,9 @@ impl Ledger {
     }
 }
 
-/// One ledger for each consumer that reads everything, and for each group. What several members of a group saw is counted as
-/// duplicated, and returned: it was taken for a first delivery by each of them.
+/// Merges ledgers into one per group and one per standalone consumer. Records that several members of a group
+/// received count as duplicates. Their number is returned too, because each member counted them as first
+/// deliveries.
 pub(crate) fn by_group(ledgers: Vec<(Option<usize>, Ledger)>) -> (Vec<Ledger>, u64) {
     let mut groups: BTreeMap<usize, Ledger> = BTreeMap::new();
     let (mut alone, mut again) = (Vec::new(), 0);
@@ -277,14 +279,14 @@ pub(crate) fn by_group(ledgers: Vec<(Option<usize>, Ledger)>) -> (Vec<Ledger>, u
     (alone, again)
 }
 
-/// What was found in one partition.
+/// The faults found in one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Verdict {
     pub(crate) lost: u64,
     pub(crate) duplicated: u64,
     pub(crate) reordered: u64,
     pub(crate) corrupted: u64,
-    /// Acknowledged and gone, producer and numbers: what those who looked last did not find.
+    /// Acknowledged records that the last readers did not find, by producer.
     pub(crate) gone: Vec<(u32, Numbers)>,
 }
 
@@ -294,10 +296,11 @@ impl Verdict {
     }
 }
 
-/// Compares what was acknowledged with what arrived; only slots where something is wrong are in the answer.
+/// Compares acknowledged with consumed records. Returns only the slots that have faults.
 ///
-/// A record is lost once, if any of the ledgers lacks it. A corrupted delivery stands for one of the missing: it did arrive.
-/// Duplicates and reorderings are of `consumers`, the others only have to be complete.
+/// A record counts as lost once, however many ledgers lack it. A corrupt delivery cancels one missing record,
+/// because that record did arrive. Duplicates and reorderings are counted for `consumers` only; `others` are
+/// only checked for completeness.
 pub(crate) fn judge(
     acknowledged: &Acknowledged,
     consumers: &[Ledger],

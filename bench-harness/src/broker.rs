@@ -1,4 +1,5 @@
-//! The broker under load: one that runs already, or a target that is started for this and wiped afterwards.
+//! The broker under test: either an external one, or a target that is started for one command and deleted
+//! afterwards.
 
 use std::path::Path;
 
@@ -13,16 +14,16 @@ use crate::target::{Running, Target};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Which {
-    /// A broker to start from; several are separated by commas
+    /// Bootstrap servers, separated by commas
     #[arg(short, long, value_name = "HOST:PORT", required_unless_present = "target")]
     bootstrap: Option<String>,
-    /// What the result calls that broker; by its address if not said
+    /// Name of the broker in the result; defaults to its address
     #[arg(long, value_name = "NAME", conflicts_with = "target")]
     label: Option<String>,
-    /// That broker's process on this machine: what the load cost it goes into the result
+    /// Process ID of the broker on this host, to record its CPU and memory usage
     #[arg(long, value_name = "N", conflicts_with = "target")]
     pid: Option<u32>,
-    /// A target to start instead, as in `compare`; what it says is kept beside the result, and its folder is wiped
+    /// Start this target instead, as in `compare`; its log is kept next to the result and its data is deleted
     #[arg(short, long, value_name = "TARGET", conflicts_with = "bootstrap", requires = "output")]
     target: Option<String>,
     #[command(flatten)]
@@ -32,35 +33,35 @@ pub(crate) struct Which {
 pub(crate) struct Broker {
     pub(crate) facts: TargetFacts,
     pub(crate) machine: serde_json::Value,
-    /// None: it ran before, and goes on.
+    /// `None` for an external broker, which is left running.
     started: Option<(Running, Session)>,
 }
 
-/// What a broker was before a load, and has used since.
+/// Measures a broker's resource usage from before a load until after it.
 pub(crate) struct Meter {
     resident_before_bytes: u64,
     pub(crate) watch: Watch,
 }
 
-/// What a load did to a broker.
+/// A broker's resource usage during a load.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Usage {
-    /// Before the load.
+    /// Resident memory before the load.
     pub(crate) resident_before_bytes: u64,
-    /// `cpu_us_per_record` is for whatever the load was made of.
+    /// Here `cpu_us_per_record` is per operation of the load, such as a heartbeat or a transaction.
     #[serde(flatten)]
     pub(crate) cost: BrokerCost,
 }
 
 impl Which {
-    /// Returns when it answers, if it is started here.
+    /// Returns the broker to test. If this starts the broker, it waits until the broker responds.
     pub(crate) fn ready(&self, output: Option<&Path>) -> Result<Broker, Failure> {
         let Some(target) = &self.target else { return self.as_it_runs() };
         let target = Target::parse(target)?;
         target.check_fresh()?;
         target.check_installed()?;
-        let output = output.ok_or_else(|| Failure::usage("--target asks for --output"))?;
-        // Of a bare name the parent is an empty path.
+        let output = output.ok_or_else(|| Failure::usage("--target requires --output"))?;
+        // The parent of a bare file name is the empty path.
         let folder = output.parent().filter(|folder| !folder.as_os_str().is_empty());
         let session = self.site.session(folder.unwrap_or(Path::new(".")))?;
         let name = output.file_stem().unwrap_or_default().to_string_lossy().into_owned();
@@ -80,7 +81,7 @@ impl Which {
     fn as_it_runs(&self) -> Result<Broker, Failure> {
         if self.site.says_something() {
             return Err(Failure::usage(
-                "--scratch, --cpus, --memory-mib and --open-files are for a --target that is started here",
+                "--scratch, --cpus, --memory-mib and --open-files require --target",
             ));
         }
         let facts = TargetFacts {
@@ -94,7 +95,7 @@ impl Which {
 }
 
 impl Broker {
-    /// None if its process is not known.
+    /// Starts measuring resource usage. Returns `None` if the broker's process ID is unknown.
     pub(crate) fn meter(&self) -> Result<Option<Meter>, Failure> {
         let Some(pid) = self.facts.pid else { return Ok(None) };
         let resident = cost::resident_bytes(pid)
@@ -102,7 +103,8 @@ impl Broker {
         Ok(Some(Meter { resident_before_bytes: resident?, watch: Watch::begin(&[pid], None) }))
     }
 
-    /// What was started is stopped and wiped. Says why it had ended before that.
+    /// Stops a broker that was started here and deletes its data. Returns the reason if it had already
+    /// exited.
     pub(crate) fn close(self) -> Option<String> {
         let (mut running, session) = self.started?;
         let ended = running.ended();
@@ -118,20 +120,20 @@ impl Broker {
 }
 
 impl Meter {
-    /// What each of so many things cost.
+    /// Finishes the measurement, dividing the cost by `count` operations.
     pub(crate) fn end(self, count: u64) -> Option<Usage> {
         let cost = self.watch.end(&Accounts { measured_acked: count, ..Accounts::default() })?;
         Some(Usage { resident_before_bytes: self.resident_before_bytes, cost })
     }
 }
 
-/// In bytes.
+/// Resident memory, in bytes.
 impl Usage {
     pub(crate) fn before(&self) -> f64 {
         self.resident_before_bytes as f64
     }
 
-    /// None of a process that had ended: it has no memory, which is not little.
+    /// `None` if the process has exited, so that its zero is not reported as low memory usage.
     pub(crate) fn after(&self) -> Option<f64> {
         Some(self.cost.resident_bytes as f64).filter(|bytes| *bytes > 0.0)
     }

@@ -1,9 +1,10 @@
-//! A Kafka client for load: batches, pipelines and reads without waiting, and never does anything that its caller did not
-//! ask for, so that what is measured is the broker.
+//! A Kafka client for load generation. It batches, pipelines and reads without blocking, and sends only what
+//! its caller requests, so that a benchmark measures the broker.
 //!
-//! `admin` asks and waits: topics, leaders, offsets, producer ids. `link` is a connection that never waits; `scout` finds
-//! leaders and opens connections for those who may not wait. `batch`, `produce` and `fetch` are the two APIs that carry records.
-//! `group` is a member of a group, without I/O of its own; a `dialogue` carries what it asks and is told.
+//! `admin` sends blocking requests for topics, leaders, offsets and producer IDs. `link` is a non-blocking
+//! connection, and `connector` looks up leaders and opens connections for threads that must not block.
+//! `batch`, `produce` and `fetch` implement the two APIs that carry records. `group` is a consumer group
+//! member without I/O; a `pipeline` carries its requests and responses.
 
 pub(crate) mod admin;
 pub(crate) mod batch;

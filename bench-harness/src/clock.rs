@@ -1,4 +1,4 @@
-//! Time and processor time, as the kernel counts them.
+//! Monotonic time, wall-clock time and CPU time.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -7,7 +7,7 @@ use rustix::time::{ClockId, Timespec, clock_gettime};
 pub(crate) const NS_PER_S: i64 = 1_000_000_000;
 pub(crate) const NS_PER_MS: i64 = 1_000_000;
 
-/// CLOCK_MONOTONIC: the same for all threads and processes of a machine until it is started anew.
+/// Reads `CLOCK_MONOTONIC`, which all threads and processes of a host share until it reboots.
 #[inline]
 pub(crate) fn now_ns() -> i64 {
     nanoseconds(clock_gettime(ClockId::Monotonic))
@@ -21,17 +21,17 @@ pub(crate) fn seconds(ns: i64) -> f64 {
     ns as f64 / NS_PER_S as f64
 }
 
-/// Nothing that lasts longer is meant: a number this large would only overflow later.
+/// Converts seconds to nanoseconds, saturating at the limits of `i64`.
 pub(crate) fn from_seconds(s: f64) -> i64 {
     (s * NS_PER_S as f64) as i64
 }
 
-/// How long until then, for a call that waits.
+/// Converts a duration for use as a system call's timeout.
 pub(crate) fn timespec(ns: i64) -> Timespec {
     Timespec { tv_sec: ns / NS_PER_S, tv_nsec: ns % NS_PER_S }
 }
 
-/// For messages: 0.5 s rather than 500000000.
+/// Formats a duration for messages: 0.5 s rather than 500000000.
 pub(crate) fn in_words(ns: i64) -> String {
     match seconds(ns) {
         s if s >= 1.0 => format!("{s:.1} s"),
@@ -44,7 +44,7 @@ fn nanoseconds(time: Timespec) -> i64 {
     time.tv_sec * NS_PER_S + time.tv_nsec
 }
 
-/// What this process has used of the processors, all its threads together.
+/// The CPU time used by all threads of this process.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CpuTime {
     pub(crate) user_s: f64,
@@ -54,7 +54,7 @@ pub(crate) struct CpuTime {
 impl CpuTime {
     pub(crate) fn now() -> Self {
         let total_s = seconds(nanoseconds(clock_gettime(ClockId::ProcessCPUTime)));
-        // The total is exact; ticks only say how it is shared out.
+        // The total is exact; the tick counts only split it into user and system time.
         let (user, system) = ticks().unwrap_or((1, 0));
         let user_share = user as f64 / (user + system).max(1) as f64;
         Self { user_s: total_s * user_share, system_s: total_s * (1.0 - user_share) }
@@ -74,7 +74,7 @@ impl CpuTime {
 
 fn ticks() -> Option<(u64, u64)> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The name of a process may hold anything, even a parenthesis.
+    // The process name may contain any character, even a parenthesis.
     let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace().skip(11);
     Some((fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
 }

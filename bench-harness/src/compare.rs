@@ -1,4 +1,4 @@
-//! Targets against each other: the same workload, in turns, several rounds.
+//! The `compare` command: runs the same workload on several targets, interleaved over several rounds.
 
 use std::fs;
 
@@ -18,23 +18,23 @@ mod table;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "A target is NAME-OR-FILE[,fsync=every-ack|os][,label=NAME][,run-in=TIME][,topic.KEY=VALUE]; one that
-runs already is external,bootstrap=HOST:PORT[,pid=N][,data=DIR][,version=V]. Ratios are to the first target. Each run has a fresh
-broker; with run-in there is one for all runs, which has had the load for so long before: a JVM takes minutes to get fast.
+    after_help = "A target is NAME-OR-FILE[,fsync=every-ack|os][,label=NAME][,run-in=TIME][,topic.KEY=VALUE]; a broker that
+is already running is external,bootstrap=HOST:PORT[,pid=N][,data=DIR][,version=V]. The first target is the baseline.
+Each run gets a fresh broker. With run-in, one broker is warmed up for TIME and serves all runs; a JVM needs minutes.
 
 Examples:
   millstream-bench compare --target millstream --target kafka --workload paced-1k
   millstream-bench compare --target millstream --target kafka --target kafka,fsync=os --workload small-100b --rounds 5
-  millstream-bench compare --target millstream --target millstream --workload paced-1k      how large the noise is"
+  millstream-bench compare --target millstream --target millstream --workload paced-1k      measures the noise"
 )]
 pub(crate) struct Args {
-    /// What to compare; to be given at least twice
+    /// Target to compare; specify at least two
     #[arg(long = "target", short, required = true, value_name = "TARGET")]
     targets: Vec<String>,
-    /// Runs of each target
+    /// Number of runs per target
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
-    /// Records a second, instead of the workload's
+    /// Records per second; overrides the workload
     #[arg(long, value_name = "N")]
     rate: Option<f64>,
     #[command(flatten)]
@@ -45,7 +45,7 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     let targets = Target::parse_all(&args.targets)?;
     if targets.len() < 2 {
         return Err(Failure::usage(
-            "compare: at least two targets are asked, as in --target millstream --target kafka",
+            "compare: at least two targets are required, as in --target millstream --target kafka",
         ));
     }
     let limits = same_limits(&targets, &args.options.grounds.site.limits)?;
@@ -64,7 +64,7 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     comparison.judge()
 }
 
-/// What `comparison.json` has.
+/// The contents of `comparison.json`.
 #[derive(Serialize)]
 pub(crate) struct Comparison {
     #[serde(flatten)]
@@ -85,13 +85,14 @@ pub(crate) struct Comparison {
 struct Run {
     round: u32,
     target: String,
-    /// Beside this file. None if there is no result.
+    /// The result file, in the same directory. `None` if the run has no result.
     file: Option<String>,
-    /// Why it is not counted.
+    /// Why the run is excluded from the medians.
     trouble: Option<String>,
 }
 
-/// A B A B ... The file is written anew after each run, so that what is done is kept whatever comes next.
+/// Runs the targets interleaved (A B A B ...). `comparison.json` is rewritten after each run, so an
+/// interruption loses no finished run.
 fn run(
     session: &Session,
     targets: &[Target],
@@ -151,7 +152,7 @@ impl Comparison {
             trouble: trial.trouble,
         });
         if let Some(result) = trial.result {
-            // As started, with what its limits became.
+            // Use the facts of the started broker, which include the limits that were applied.
             self.targets[at] = result.target.clone();
             self.results.push((at, result));
         }
@@ -169,13 +170,13 @@ impl Comparison {
         for target in &self.targets {
             let version = target.version.as_deref().unwrap_or("of unknown version");
             let fsync = match target.fsync.as_deref() {
-                Some("every-ack") => "flushed to the device before it is acknowledged",
-                Some("os") => "acknowledged before it is flushed",
-                _ => "flushed at an unknown time",
+                Some("every-ack") => "fsyncs before it acknowledges",
+                Some("os") => "acknowledges without an fsync",
+                _ => "fsync policy unknown",
             };
             text += &format!("- {} {version}: {fsync}", target.name);
             for limit in &target.limits {
-                let how = limit.applied.as_deref().unwrap_or("NOT enforced: not possible here");
+                let how = limit.applied.as_deref().unwrap_or("NOT enforced: unsupported on this host");
                 text += &format!("; {} {} ({how})", limit.of, limit.asked);
             }
             text += "\n";

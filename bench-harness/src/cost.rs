@@ -1,7 +1,8 @@
-//! What a load costs the broker's process and its disk, from /proc.
+//! Measures the CPU, memory and disk usage of a broker's process, from /proc.
 //!
-//! The process's own figures are of the measured time: a [`Watch`] is told when it begins and ends. The disk's are of
-//! the whole load, because what a page cache holds back is written long after it was acknowledged.
+//! Process metrics cover the measurement window, whose start and end are reported to a [`ProcessMonitor`].
+//! Disk metrics cover the entire load, because the page cache writes data back long after it was
+//! acknowledged.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -11,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use crate::result::{Accounts, BrokerCost};
 
-/// Looks at a broker's process, or those of a cluster together, from before a load until after it.
+/// Monitors a broker's process, or all processes of a cluster, during a load.
 pub(crate) struct Watch {
     pids: Vec<u32>,
     disk: Option<Disk>,
@@ -20,35 +21,37 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// `folder` is on the disk to watch, too. Takes as long as it takes to sync that.
+    /// Starts monitoring. With `directory`, its disk is monitored too, and this call blocks until the file
+    /// system is synced.
     pub(crate) fn begin(pids: &[u32], folder: Option<&Path>) -> Self {
         Self { pids: pids.to_vec(), disk: folder.and_then(Disk::begin), from: None, until: None }
     }
 
-    /// The measured time begins.
+    /// Marks the start of the measurement window.
     pub(crate) fn measuring(&mut self) {
-        // 5: the peak of the resident memory begins anew, proc(5). Of another user's process it stays that of its life.
+        // Writing 5 resets the peak RSS; see proc(5). For another user's process this fails, and the lifetime
+        // peak is reported.
         for pid in &self.pids {
             let _ = fs::write(format!("/proc/{pid}/clear_refs"), "5");
         }
         self.from = Usage::of_all(&self.pids).ok();
     }
 
-    /// The measured time is over.
+    /// Marks the end of the measurement window.
     pub(crate) fn measured(&mut self) {
         self.until = Usage::of_all(&self.pids).ok();
     }
 
-    /// Whether a process has ended.
+    /// Whether any of the processes has exited.
     pub(crate) fn is_over(&self) -> bool {
         self.pids.iter().any(|pid| {
             let stat = fs::read_to_string(format!("/proc/{pid}/stat"));
-            // Z: it waits to be taken note of.
+            // State Z is a zombie.
             stat.map_or(true, |stat| stat.rsplit_once(')').is_none_or(|(_, rest)| rest.starts_with(" Z")))
         })
     }
 
-    /// After the load. None if the process was not there from begin to end of the measured time.
+    /// Returns the cost of the load, or `None` if a process did not run throughout the measurement window.
     pub(crate) fn end(self, accounts: &Accounts) -> Option<BrokerCost> {
         let mut cost = self.until?.since(&self.from?, accounts);
         cost.disk_written_bytes = self.disk.and_then(|disk| disk.end());
@@ -58,19 +61,19 @@ impl Watch {
     }
 }
 
-/// Memory that a process has now; None if there is no such process.
+/// Returns a process's resident memory, or `None` if there is no such process.
 pub(crate) fn resident_bytes(pid: u32) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     Some(field(&status, "VmRSS:")? << 10)
 }
 
-/// CPU time that a process has used so far; None if there is no such process.
+/// Returns a process's total CPU time, or `None` if there is no such process.
 pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
     let (user, system) = cpu_ticks(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)?;
     Some((user + system) as f64 / rustix::param::clock_ticks_per_second() as f64)
 }
 
-/// Of a record's value, on average.
+/// The mean record size in the measurement window.
 fn record_bytes(accounts: &Accounts) -> f64 {
     match accounts.measured_acked {
         0 => 0.0,
@@ -82,12 +85,12 @@ fn ratio(bytes: Option<u64>, acked_bytes: f64) -> Option<f64> {
     bytes.filter(|_| acked_bytes > 0.0).map(|bytes| bytes as f64 / acked_bytes)
 }
 
-/// What a process has used until a moment.
+/// A snapshot of a process's cumulative resource usage.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Usage {
     user_s: f64,
     system_s: f64,
-    /// By thread: those of threads that have ended are gone.
+    /// Context switches by thread ID. Exited threads are missing.
     switches: BTreeMap<u32, u64>,
     resident_bytes: u64,
     peak_resident_bytes: u64,
@@ -112,12 +115,12 @@ impl Usage {
     fn now(pid: u32) -> io::Result<Self> {
         let of = |name: &str| fs::read_to_string(format!("/proc/{pid}/{name}"));
         let (stat, status) = (of("stat")?, of("status")?);
-        let (user_ticks, system_ticks) = cpu_ticks(&stat).ok_or_else(|| io::Error::other("an odd stat"))?;
+        let (user_ticks, system_ticks) = cpu_ticks(&stat).ok_or_else(|| io::Error::other("malformed /proc/PID/stat"))?;
         let second = rustix::param::clock_ticks_per_second() as f64;
         let mut switches = BTreeMap::new();
         for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
             let Some(id) = thread?.file_name().to_str().and_then(|id| id.parse().ok()) else { continue };
-            // It may have ended since.
+            // The thread may have exited in the meantime.
             if let Ok(status) = of(&format!("task/{id}/status")) {
                 switches.insert(id, context_switches(&status));
             }
@@ -128,7 +131,7 @@ impl Usage {
             switches,
             resident_bytes: field(&status, "VmRSS:").unwrap_or(0) << 10,
             peak_resident_bytes: field(&status, "VmHWM:").unwrap_or(0) << 10,
-            // Kernels without task accounting have no such file; another user's may not be read.
+            // The file is missing without task I/O accounting, and unreadable for another user's process.
             written_bytes: of("io").ok().and_then(|io| field(&io, "write_bytes:")),
         })
     }
@@ -160,9 +163,9 @@ impl Usage {
     }
 }
 
-/// User and system time of all threads, those that have ended included, from /proc/PID/stat.
+/// Parses user and system time from /proc/PID/stat. They cover all threads, including exited ones.
 fn cpu_ticks(stat: &str) -> Option<(u64, u64)> {
-    // The name may contain anything, brackets and spaces included.
+    // The process name may contain any character, including parentheses and spaces.
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_whitespace().skip(11);
     Some((fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
@@ -173,13 +176,13 @@ fn context_switches(status: &str) -> u64 {
     of("voluntary_ctxt_switches:") + of("nonvoluntary_ctxt_switches:")
 }
 
-/// The number behind a name at the beginning of a line.
+/// Parses the number that follows `name` at the start of a line.
 fn field(text: &str, name: &str) -> Option<u64> {
     let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
     rest.split_whitespace().next()?.parse().ok()
 }
 
-/// The device below a folder, and what it had been given before.
+/// The block device of a directory, and its written-bytes counter at the start.
 struct Disk {
     folder: PathBuf,
     device: (u32, u32),
@@ -198,13 +201,13 @@ impl Disk {
     }
 }
 
-/// What the device was given when all of the file system is on it.
+/// Syncs the file system, then returns the total bytes written to the device.
 fn written_after_sync(folder: &Path, device: (u32, u32)) -> Option<u64> {
     rustix::fs::syncfs(File::open(folder).ok()?).ok()?;
     written_bytes(&fs::read_to_string("/proc/diskstats").ok()?, device)
 }
 
-/// Major and minor number of the block device that a file system is on. None if it is on none.
+/// Returns the major and minor number of a directory's block device, if it has one.
 fn device_below(folder: &Path) -> Option<(u32, u32)> {
     let stats = fs::read_to_string("/proc/diskstats").ok()?;
     let number = fs::metadata(folder).ok()?.dev();
@@ -212,14 +215,14 @@ fn device_below(folder: &Path) -> Option<(u32, u32)> {
     if written_bytes(&stats, own).is_some() {
         return Some(own);
     }
-    // File systems over several devices have a number of their own; the mount names one of the devices.
+    // A multi-device file system has its own device number; its mount source names one of the devices.
     let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
     let source = fs::metadata(mount_source(&mounts, own)?).ok()?.rdev();
     let source = (rustix::fs::major(source), rustix::fs::minor(source));
     written_bytes(&stats, source).map(|_| source)
 }
 
-/// What a file system of this number was mounted from.
+/// Returns the mount source of the file system with this device number.
 fn mount_source(mounts: &str, (major, minor): (u32, u32)) -> Option<PathBuf> {
     let number = format!("{major}:{minor}");
     mounts.lines().find_map(|line| {
@@ -228,7 +231,7 @@ fn mount_source(mounts: &str, (major, minor): (u32, u32)) -> Option<PathBuf> {
     })
 }
 
-/// From /proc/diskstats. Its sectors are of 512 bytes whatever the device's are.
+/// Parses a device's written bytes from /proc/diskstats, whose sectors are always 512 bytes.
 fn written_bytes(diskstats: &str, (major, minor): (u32, u32)) -> Option<u64> {
     diskstats.lines().find_map(|line| {
         let fields: Vec<&str> = line.split_whitespace().collect();

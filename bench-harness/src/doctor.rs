@@ -1,4 +1,4 @@
-//! `doctor`: what about this machine spoils a benchmark, and what to do about it.
+//! The `doctor` command: finds host settings that distort benchmarks, and suggests fixes.
 
 use std::path::PathBuf;
 use std::thread;
@@ -7,16 +7,16 @@ use std::time::Duration;
 use crate::failure::Failure;
 use crate::machine::{Busy, CpuTimes, Disk, Facts, Interrupt, Root};
 
-/// Say what about this machine spoils a benchmark.
+/// Check this host for conditions that distort a benchmark.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Where the broker keeps its data: its disk is examined.
+    /// The broker's data directory, whose disk is checked.
     #[arg(long, default_value = ".")]
     data_dir: PathBuf,
-    /// CPUs that the broker is pinned to, as in 2-3,6: interrupts on them are told.
+    /// CPUs that the broker is pinned to, as in 2-3,6; busy interrupts on them are reported.
     #[arg(long, value_parser = cpu_list, default_value = "")]
     cores: CpuList,
-    /// Read proc/ and sys/ below this folder.
+    /// Read proc/ and sys/ under this directory.
     #[arg(long, default_value = "/", hide = true)]
     root: PathBuf,
 }
@@ -24,23 +24,23 @@ pub(crate) struct Args {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CpuList(pub(crate) Vec<usize>);
 
-/// How much it matters.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Level {
     Good,
-    /// Figures hold for this machine as it is, but less steadily, or for less than it seems.
+    /// Results are valid for this host, but noisier or less general than they seem.
     Doubtful,
-    /// Figures mean little.
+    /// Results are unreliable.
     Bad,
 }
 
-/// One thing that was looked at.
+/// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Finding {
     pub(crate) level: Level,
     pub(crate) what: &'static str,
     pub(crate) found: String,
-    /// Empty where there is nothing to do.
+    /// Empty if no action is needed.
     pub(crate) remedy: String,
 }
 
@@ -52,9 +52,9 @@ const FREE_BYTES_BAD: u64 = 2 << 30;
 const FREE_BYTES_DOUBTFUL: u64 = 20 << 30;
 const OPEN_FILES_MIN: u64 = 20_000;
 const SWAPPINESS_MAX: u32 = 10;
-/// Broker and generator need CPUs of their own.
+/// The broker and the load generator need separate CPUs.
 const CPUS_MIN: usize = 4;
-/// Clocks that a process reads without asking the kernel.
+/// Clock sources that can be read without a system call.
 const FAST_CLOCKS: &[&str] = &["tsc", "arch_sys_counter", "kvm-clock", "hyperv_clocksource_tsc_page"];
 const MEMORY_FILESYSTEMS: &[&str] = &["tmpfs", "ramfs", "devtmpfs"];
 const FAR_FILESYSTEMS: &[&str] =
@@ -70,12 +70,12 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
     let bad = findings.iter().filter(|finding| finding.level == Level::Bad).count();
     match bad {
         0 => Ok(()),
-        1 => Err(Failure::failed("one thing makes figures from this machine mean little")),
-        _ => Err(Failure::failed(format!("{bad} things make figures from this machine mean little"))),
+        1 => Err(Failure::failed("1 problem makes benchmarks on this host unreliable")),
+        _ => Err(Failure::failed(format!("{bad} problems make benchmarks on this host unreliable"))),
     }
 }
 
-/// Looks at everything that is known; what is not known is not judged.
+/// Runs every check whose input is known.
 pub(crate) fn examine(facts: &Facts, busy: Option<&Busy>, cores: &[usize]) -> Vec<Finding> {
     let mut found = Vec::new();
     found.extend(busy.map(neighbours));
@@ -103,15 +103,15 @@ fn finding(level: Level, what: &'static str, found: impl Into<String>, remedy: &
     Finding { level, what, found: found.into(), remedy }
 }
 
-/// Bad or doubtful if it is so, good otherwise.
+/// Returns `level` if the condition holds, otherwise `Level::Good`.
 fn level_if(is_so: bool, level: Level) -> Level {
     if is_so { level } else { Level::Good }
 }
 
 fn neighbours(busy: &Busy) -> Finding {
     let level = level_if(busy.busy > BUSY_MAX, Level::Bad);
-    let found = format!("{:.1} % of all CPU time was in use before the benchmark began", busy.busy * 100.0);
-    finding(level, "other load", found, "Stop what else runs (see top), or take another machine.")
+    let found = format!("{:.1} % of all CPU time was in use before the benchmark started", busy.busy * 100.0);
+    finding(level, "other load", found, "Stop the other processes (see top), or use another host.")
 }
 
 fn steal(busy: &Busy) -> Finding {
@@ -121,12 +121,12 @@ fn steal(busy: &Busy) -> Finding {
         _ => Level::Good,
     };
     let found =
-        format!("{:.2} % of CPU time was given to other machines on the same host", busy.steal * 100.0);
+        format!("{:.2} % of CPU time was stolen by other virtual machines", busy.steal * 100.0);
     finding(
         level,
         "steal",
         found,
-        "Take a machine of its own (dedicated or bare metal), or measure at another hour.",
+        "Use a dedicated or bare-metal host, or measure at another time.",
     )
 }
 
@@ -134,8 +134,8 @@ fn governor(facts: &Facts) -> Finding {
     let governors = &facts.cpu.governors;
     if governors.is_empty() {
         return match facts.virtualisation {
-            Some(_) => finding(Level::Good, "governor", "the host's affair: not visible in here", ""),
-            None => finding(Level::Good, "governor", "none: the frequency is not the kernel's to set", ""),
+            Some(_) => finding(Level::Good, "governor", "controlled by the hypervisor, not visible from this VM", ""),
+            None => finding(Level::Good, "governor", "none: the kernel does not control the CPU frequency", ""),
         };
     }
     let names: Vec<&str> = governors.keys().map(String::as_str).collect();
@@ -145,8 +145,8 @@ fn governor(facts: &Facts) -> Finding {
 }
 
 fn turbo(is_on: bool) -> Finding {
-    let remedy = "Turn it off, or figures follow the temperature: echo 1 > /sys/devices/system/cpu/intel_pstate/no_turbo, \
-                  or echo 0 > /sys/devices/system/cpu/cpufreq/boost";
+    let remedy = "Disable it, or results vary with temperature: echo 1 > \
+         /sys/devices/system/cpu/intel_pstate/no_turbo, or echo 0 > /sys/devices/system/cpu/cpufreq/boost";
     finding(level_if(is_on, Level::Doubtful), "turbo", if is_on { "on" } else { "off" }, remedy)
 }
 
@@ -154,21 +154,24 @@ fn cpus(facts: &Facts) -> Finding {
     let (logical, cores) = (facts.cpu.logical, facts.cpu.cores);
     let found = format!("{logical} CPUs, {cores} cores");
     let remedy = if logical < CPUS_MIN {
-        "Broker and generator share CPUs: read ratios, not figures, and watch the generator's lag."
+        "The broker and the load generator share CPUs: rely on ratios, not absolute values, and check \
+         the generator's lag."
     } else {
-        "Pin broker and generator to different cores, not to the two halves of one."
+        "Pin the broker and the load generator to different physical cores, not to two hyperthreads of \
+         one core."
     };
     finding(level_if(logical < CPUS_MIN || cores < logical, Level::Doubtful), "CPUs", found, remedy)
 }
 
 fn cpu_limit(cpus: f64) -> Finding {
-    let remedy = "A quota stops a process for milliseconds at a time: pin to CPUs instead.";
+    let remedy = "A CPU quota throttles a process for milliseconds at a time; pin it to CPUs instead.";
     finding(Level::Bad, "CPU limit", format!("a control group allows {cpus} CPUs"), remedy)
 }
 
 fn clock(name: &str) -> Finding {
     let is_slow = !FAST_CLOCKS.contains(&name);
-    let remedy = "Each look at the clock asks the kernel. Boot with clocksource=tsc tsc=reliable if the CPU's is steady.";
+    let remedy = "Every clock read is a system call. Boot with clocksource=tsc tsc=reliable if the CPU's TSC is \
+         stable.";
     finding(level_if(is_slow, Level::Bad), "clock", name, remedy)
 }
 
@@ -181,24 +184,26 @@ fn swap(facts: &Facts) -> Finding {
     }
     let found = format!("{used} of {total} MiB in use");
     if used > 0 {
-        return finding(Level::Bad, "swap", found, "Make room and turn it off: swapoff -a");
+        return finding(Level::Bad, "swap", found, "Free some memory and disable swap: swapoff -a");
     }
     let is_eager = memory.swappiness.is_none_or(|it| it > SWAPPINESS_MAX);
     finding(
         level_if(is_eager, Level::Doubtful),
         "swap",
         found,
-        "Turn it off: swapoff -a, or sysctl vm.swappiness=1",
+        "Disable swap with swapoff -a, or set sysctl vm.swappiness=1",
     )
 }
 
 fn huge_pages(chosen: &str) -> Finding {
-    let remedy = "The kernel may stop a process to merge pages: echo madvise > /sys/kernel/mm/transparent_hugepage/enabled";
+    let remedy = "The kernel may stall a process to merge pages: echo madvise > \
+         /sys/kernel/mm/transparent_hugepage/enabled";
     finding(level_if(chosen == "always", Level::Doubtful), "transparent huge pages", chosen, remedy)
 }
 
 fn virtual_machine(name: &str) -> Finding {
-    let remedy = "Neighbours and the host's disk cache cannot be seen from in here: repeat, interleave, and trust ratios only.";
+    let remedy = "Noisy neighbors and the host's disk cache are invisible from a VM: repeat and interleave runs, \
+         and rely on ratios only.";
     finding(Level::Doubtful, "virtual machine", name, remedy)
 }
 
@@ -206,15 +211,16 @@ fn filesystem(disk: &Disk) -> Finding {
     let found = format!("{} at {}", disk.filesystem, disk.mount);
     let kind = disk.filesystem.as_str();
     if MEMORY_FILESYSTEMS.contains(&kind) {
-        let remedy = "Nothing is ever written: put the data directory on a disk.";
+        let remedy = "This file system is in memory; put the data directory on a disk.";
         return finding(Level::Bad, "data directory", found, remedy);
     }
     if FAR_FILESYSTEMS.contains(&kind) || kind == "overlay" {
-        let remedy = "What is measured is the layer between, not a disk: put the data directory on a local file system.";
+        let remedy = "The benchmark would measure a network or overlay file system, not a disk; put the data \
+             directory on a local one.";
         return finding(Level::Bad, "data directory", found, remedy);
     }
     if disk.options.split(',').any(|it| it == "discard") {
-        let remedy = "Deleted segments are trimmed at once, beside the load: mount without discard and run fstrim before.";
+        let remedy = "Deleted segments are trimmed during the load; mount without discard and run fstrim beforehand.";
         return finding(Level::Doubtful, "data directory", format!("{found}, discard"), remedy);
     }
     finding(Level::Good, "data directory", found, "")
@@ -223,11 +229,11 @@ fn filesystem(disk: &Disk) -> Finding {
 fn disk_cache(cache: &str, is_virtual: bool) -> Finding {
     let is_volatile = cache != "write through";
     let remedy = if is_virtual {
-        "A write is durable only after a flush, and whether the host passes flushes on cannot be seen from in here: \
-         compare targets that flush with targets that flush, on this disk only."
+        "A write is durable only after an fsync, and a VM cannot verify that its host honors cache \
+         flushes. Compare only targets that both fsync, on this same disk."
     } else {
-        "A write is durable only after a flush; a disk with power-loss protection says write through. Compare targets \
-         that flush with targets that flush, on this disk only."
+        "A write is durable only after an fsync; a disk with power-loss protection reports write \
+         through. Compare only targets that both fsync, on this same disk."
     };
     finding(level_if(is_volatile, Level::Doubtful), "disk cache", cache, remedy)
 }
@@ -238,7 +244,7 @@ fn free_space(bytes: u64) -> Finding {
         _ if bytes < FREE_BYTES_DOUBTFUL => Level::Doubtful,
         _ => Level::Good,
     };
-    let remedy = "Make room: a run may end with a full disk, and full disks are slower.";
+    let remedy = "Free up space: a run may fill the disk, and a nearly full disk is slower.";
     finding(level, "free space", format!("{} GiB", bytes >> 30), remedy)
 }
 
@@ -259,7 +265,7 @@ fn interrupts(all: &[Interrupt], cores: &[usize]) -> Option<Finding> {
         .map(|it| format!("{} ({}, CPU {})", it.name, it.number, it.cpus))
         .collect();
     let found = if names.is_empty() {
-        "none of the busy ones on the measured CPUs".to_owned()
+        "no busy interrupts on the broker's CPUs".to_owned()
     } else {
         names.join(", ")
     };
@@ -267,7 +273,7 @@ fn interrupts(all: &[Interrupt], cores: &[usize]) -> Option<Finding> {
     Some(finding(level_if(!names.is_empty(), Level::Doubtful), "interrupts", found, remedy))
 }
 
-/// What kernels write and taskset reads: `0-3,8`.
+/// Parses a CPU list in the format of the kernel and taskset, such as `0-3,8`.
 fn cpu_list(text: &str) -> Result<CpuList, String> {
     const CPU_MAX: usize = 65_536;
     let mut cpus = Vec::new();
@@ -276,7 +282,7 @@ fn cpu_list(text: &str) -> Result<CpuList, String> {
         let number = |it: &str| it.parse::<usize>().ok().filter(|it| *it < CPU_MAX);
         match (number(first), number(last)) {
             (Some(first), Some(last)) if first <= last => cpus.extend(first..=last),
-            _ => return Err(format!("`{part}` is neither a CPU's number nor a range of them")),
+            _ => return Err(format!("`{part}` is not a CPU number or range")),
         }
     }
     Ok(CpuList(cpus))

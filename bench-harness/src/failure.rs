@@ -1,13 +1,13 @@
-//! How a command fails: the exit code tells scripts whose fault it is.
+//! Command failures. The exit code lets scripts distinguish a failed run from a usage error.
 
 use std::fmt;
 
-/// Said on standard error as `millstream-bench: {failure}`.
+/// Printed to standard error as `millstream-bench: {failure}`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
     /// Exit code 1: a run is invalid or incomplete, a check failed, a broker cannot be reached.
     Failed(String),
-    /// Exit code 2: a wrong command line, or a file that cannot be used.
+    /// Exit code 2: an invalid command line or input file.
     Usage(String),
 }
 

@@ -1,13 +1,13 @@
-//! One figure of several runs, and how that of one target stands to that of another. Every table judges by this.
+//! Summary statistics of one metric over several runs, and its ratio to a baseline. All tables use these.
 
 use serde::{Deserialize, Serialize};
 
 use crate::number;
 
-/// Fewer runs than these say nothing about noise.
+/// The minimum number of runs needed to estimate noise.
 pub(crate) const ROUNDS_MIN: usize = 3;
 
-/// One figure of several runs.
+/// The values of one metric over several runs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Figure {
     pub(crate) median: f64,
@@ -16,10 +16,10 @@ pub(crate) struct Figure {
     pub(crate) values: Vec<f64>,
 }
 
-/// Of one target's median to that of the first.
+/// The ratio of a target's median to the baseline's.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct Ratio {
-    /// None if the first is 0.
+    /// `None` if the baseline's median is 0.
     ratio: Option<f64>,
     verdict: Verdict,
 }
@@ -29,9 +29,9 @@ pub(crate) struct Ratio {
 enum Verdict {
     Higher,
     Lower,
-    /// The spreads meet: another time it may be the other way round.
+    /// The ranges overlap, so a repeat might reverse the order.
     Noise,
-    /// There are too few runs to say.
+    /// There are too few runs to decide.
     Unknown,
 }
 

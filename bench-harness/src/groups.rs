@@ -1,5 +1,5 @@
-//! `groups`: what coordinating groups costs a broker, without any records: many members that only send heartbeats, commits as fast
-//! as they are taken, and how long a group takes to form when members come and go.
+//! The `groups` command: benchmarks the group coordinator without any records. It measures many members that
+//! only heartbeat, offset commits at maximum rate, and rebalance times when members join and leave.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -36,11 +36,11 @@ pub(crate) struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum What {
-    /// Members that do nothing but send heartbeats, as often as Kafka's consumers do by default
+    /// Members only send heartbeats, at the default interval of Kafka's consumers
     Steady(Load),
-    /// Members that commit offsets, each again as soon as the last commit was answered
+    /// Members commit offsets in a closed loop, with one commit in flight each
     Commits(Load),
-    /// A group that forms, loses members at once, and gets them back
+    /// One group forms, loses several members at once, and gets them back
     Rebalance(Changes),
 }
 
@@ -50,17 +50,17 @@ struct Load {
     place: Place,
     #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     groups: u32,
-    /// Of each group
+    /// Members per group
     #[arg(long, default_value_t = 10, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     members: u32,
-    /// How many groups form at the same time, each set of them over connections of its own; members with the same number in
-    /// groups of one set share a connection
+    /// Number of groups that form concurrently. The groups are split into this many sets; within a set, the
+    /// n-th members of all groups share a connection
     #[arg(long, default_value_t = 16, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     sets: u32,
     /// How long to measure
     #[arg(long, value_parser = seconds, default_value = "30s", value_name = "TIME")]
     duration: f64,
-    /// How long to go on before that
+    /// Warm-up time before the measurement
     #[arg(long, value_parser = seconds, default_value = "10s", value_name = "TIME")]
     warm_up: f64,
 }
@@ -69,16 +69,16 @@ struct Load {
 struct Changes {
     #[command(flatten)]
     place: Place,
-    /// Each has a connection of its own
+    /// Members of the group, each with its own connection
     #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u32).range(2..=10_000))]
     members: u32,
-    /// So many of them go at once
+    /// Number of members that leave at once
     #[arg(long, default_value_t = 10, value_name = "N")]
     lose: u32,
-    /// They hang up instead of leaving: the group finds out when their sessions end
+    /// Disconnect instead of leaving, so that the group has to wait for the session timeout
     #[arg(long)]
     crash: bool,
-    /// Of the classic protocol; the other one's is the broker's own
+    /// Session timeout of the classic protocol; the consumer protocol uses the broker's setting
     #[arg(long, value_parser = seconds, default_value_t = f64::from(SESSION_TIMEOUT_MS) / 1e3, value_name = "TIME")]
     session_timeout: f64,
     #[arg(long, default_value_t = 3, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -91,21 +91,22 @@ struct Place {
     which: Which,
     #[arg(long, value_enum, default_value = "classic")]
     protocol: Protocol,
-    /// Of the one topic that all groups read; as many as a group has members if not said
+    /// Partitions of the topic that all groups subscribe to; defaults to the members per group
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     partitions: Option<u32>,
-    /// Write the result here, as JSON
+    /// Write the result to this file as JSON
     #[arg(short, long, value_name = "FILE.json")]
     output: Option<PathBuf>,
 }
 
-/// A group that takes longer to form is given up.
+/// The timeout for a group to form.
 const FORM_PATIENCE_NS: i64 = 120 * NS_PER_S;
-/// Members that wait for others to join are heard of this often, so that those need not wait for them. Not measured.
+/// The heartbeat interval while a group forms, so that members notice a rebalance quickly. This phase is not
+/// measured.
 const HURRY_NS: i64 = 100 * NS_PER_MS;
 const LOOK_UP_NS: i64 = 100 * NS_PER_MS;
 
-/// What the file has.
+/// The contents of the result file.
 #[derive(Serialize)]
 struct Document {
     #[serde(flatten)]
@@ -116,7 +117,7 @@ struct Document {
 
 pub(crate) fn main(args: Args) -> Result<(), Failure> {
     if matches!(&args.what, What::Rebalance(it) if it.lose == 0 || it.lose >= it.members) {
-        return Err(Failure::usage("groups: --lose: at least one member, and not all of them"));
+        return Err(Failure::usage("groups: --lose must be at least 1 and less than --members"));
     }
     let place = args.what.place();
     let broker = place.which.ready(place.output.as_deref())?;
@@ -131,7 +132,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
         (Err(_), Some(why)) => return Err(Failure::failed(why.clone())),
         (found, _) => found?,
     };
-    // Why it ended says more than what its end looked like from here.
+    // The broker's exit reason is more useful than the client error that it caused.
     findings.why_incomplete = ended.or(findings.why_incomplete);
     let document = Document { heading, findings };
     if let Some(path) = &place.output {
@@ -153,7 +154,7 @@ fn steady(load: &Load, kind: Kind, broker: &Broker) -> Result<Findings, Failure>
     let found = (|| {
         roster.engage(load.groups, load.members, load.sets)?;
         findings.connections = roster.crew.lines();
-        eprintln!("{} groups of {} members form ...", load.groups, load.members);
+        eprintln!("forming {} groups of {} members ...", load.groups, load.members);
         let began_ns = clock::now_ns();
         roster.form_all()?;
         findings.forming_s = clock::seconds(clock::now_ns() - began_ns);
@@ -281,7 +282,7 @@ impl Place {
     }
 }
 
-/// For what is waited for.
+/// The timeout of admin requests.
 fn patience() -> Duration {
     Duration::from_nanos(FORM_PATIENCE_NS as u64)
 }

@@ -1,4 +1,5 @@
-//! What every document begins with that is no run's result: what it is, who made it, when, and on which machine.
+//! The common header of result files other than a single run's: kind, harness version, command, time and
+//! host.
 
 use serde::Serialize;
 
@@ -12,10 +13,10 @@ pub(crate) struct Heading {
     /// `comparison`, `sweep`, `partitions`, `recovery`, `groups`, `transactions`, `lookups`, `raw-disk`,
     /// `raw-echo` or `raw-floor`.
     kind: &'static str,
-    /// The harness's own version.
+    /// The version of `millstream-bench`.
     harness: &'static str,
     command: Vec<String>,
-    /// Wall clock, UTC.
+    /// The start time, in milliseconds since the Unix epoch.
     began_ms: i64,
     machine: serde_json::Value,
 }

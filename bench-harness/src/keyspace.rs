@@ -1,9 +1,9 @@
-//! Which keys records have.
+//! Generates record keys.
 
 use crate::random::Random;
 use crate::workload::{KEY_BYTES, Keys};
 
-/// A key for each record, or none for any.
+/// A source of record keys with a uniform or Zipf distribution, or of no keys.
 #[derive(Clone, Debug)]
 pub(crate) struct Keyspace {
     choice: Choice,
@@ -47,13 +47,14 @@ fn digits(mut number: u64) -> [u8; KEY_BYTES] {
     key
 }
 
-/// Ranks by rejection-inversion (Hörmann and Derflinger, 1996): no table, whatever the count, and little more than one
-/// random number a rank.
+/// Samples Zipf ranks by rejection-inversion (Hörmann and Derflinger, 1996), which needs no table and little
+/// more than one random number per sample.
 #[derive(Clone, Debug)]
 struct Zipf {
     count: f64,
     exponent: f64,
-    /// The integral of the hat at the left and right end, and how close to a rank needs no second look.
+    /// The integral of the hat function at both ends, and the distance to a rank within which a sample is
+    /// accepted immediately.
     left: f64,
     right: f64,
     squeeze: f64,
@@ -74,7 +75,7 @@ impl Zipf {
 
     fn integral(&self, x: f64) -> f64 {
         let flat = 1.0 - self.exponent;
-        // Near exponent 1 the power form loses all its digits.
+        // Near exponent 1 the power form loses all precision.
         if flat.abs() < 1e-9 { x.ln() } else { (x.powf(flat) - 1.0) / flat }
     }
 
@@ -83,7 +84,7 @@ impl Zipf {
         if flat.abs() < 1e-9 { y.exp() } else { (1.0 + y * flat).max(0.0).powf(1.0 / flat) }
     }
 
-    /// 1 is the most frequent.
+    /// Samples a rank; rank 1 is the most frequent.
     fn rank(&self, random: &mut Random) -> u64 {
         loop {
             let y = self.right + random.unit() * (self.left - self.right);

@@ -1,4 +1,5 @@
-//! Latencies: recorded in nanoseconds to three digits, merged without loss, exported in HdrHistogram's own formats.
+//! Latency histograms: nanoseconds with three significant digits, merged without loss and exported in
+//! HdrHistogram's formats.
 
 use std::io::{self, Write};
 
@@ -12,18 +13,18 @@ use crate::result::Percentiles;
 pub(crate) type Histogram = hdrhistogram::Histogram<u64>;
 
 const DIGITS: u8 = 3;
-/// What takes longer counts as this.
+/// Higher latencies are clamped to this value.
 const HIGHEST_NS: u64 = 3_600 * NS_PER_S as u64;
 
 pub(crate) fn histogram() -> Histogram {
-    Histogram::new_with_max(HIGHEST_NS, DIGITS).expect("the bounds are good ones")
+    Histogram::new_with_max(HIGHEST_NS, DIGITS).expect("the histogram bounds are valid")
 }
 
 pub(crate) fn record(histogram: &mut Histogram, ns: i64) {
     histogram.saturating_record(ns.max(0) as u64);
 }
 
-/// All histograms here have the same bounds, so this is exact.
+/// Adds `other` to `into`. All histograms have the same bounds, so this is exact.
 pub(crate) fn merge(into: &mut Histogram, other: &Histogram) {
     into.add(other).expect("all histograms have the same bounds");
 }
@@ -48,14 +49,14 @@ pub(crate) fn percentiles(histogram: &Histogram) -> Percentiles {
     }
 }
 
-/// V2, deflated, base64.
+/// Encodes a histogram in HdrHistogram's compressed V2 format, as base64.
 pub(crate) fn encode(histogram: &Histogram) -> String {
     let mut bytes = Vec::new();
-    V2DeflateSerializer::new().serialize(histogram, &mut bytes).expect("a vector takes all that is written");
+    V2DeflateSerializer::new().serialize(histogram, &mut bytes).expect("writing to a Vec cannot fail");
     STANDARD.encode(bytes)
 }
 
-/// An HdrHistogram log: intervals as `HistogramLogProcessor`, `HistogramLogAnalyzer` and the like read them.
+/// An HdrHistogram interval log, as read by `HistogramLogProcessor` and `HistogramLogAnalyzer`.
 #[derive(Debug)]
 pub(crate) struct IntervalLog<W: Write> {
     out: W,
@@ -75,7 +76,8 @@ impl<W: Write> IntervalLog<W> {
         Ok(Self { out })
     }
 
-    /// One interval, from so long after the beginning. The greatest value is in milliseconds, for people.
+    /// Writes an interval that starts `from_ns` after the log's start. Its maximum is written in
+    /// milliseconds, for readability.
     pub(crate) fn interval(
         &mut self,
         tag: &str,

@@ -1,5 +1,5 @@
-//! What a person sees while a load runs: a bar on a terminal, plain lines elsewhere. On standard error, so that standard
-//! output stays a result's.
+//! Live progress of a run: a progress bar on a terminal, plain lines otherwise. It goes to standard error,
+//! leaving standard output for results.
 
 use std::io::IsTerminal;
 
@@ -11,21 +11,21 @@ use crate::number;
 use crate::result::Second;
 use crate::workload::Workload;
 
-/// A load's observer.
+/// An observer that displays progress.
 pub(crate) struct Live {
-    /// None where there is no terminal.
+    /// `None` if standard error is not a terminal.
     bar: Option<ProgressBar>,
     lines: Lines,
-    /// What all CPUs had done by the last second.
+    /// The host's CPU times at the previous update.
     cpu: Option<CpuTimes>,
 }
 
-/// Longer runs say less often how they are.
+/// Runs up to this duration print a line every second; longer runs print less often.
 const LINE_A_SECOND_S: f64 = 60.0;
 const LONG_RUN_STEP_S: usize = 10;
 
 impl Live {
-    /// `label` says which run of several this is.
+    /// `label` identifies the run in the output.
     pub(crate) fn new(workload: &Workload, label: &str) -> Self {
         let step = if workload.duration_s <= LINE_A_SECOND_S { 1 } else { LONG_RUN_STEP_S };
         let bar = std::io::stderr().is_terminal().then(|| bar(workload.duration_s, label));
@@ -51,7 +51,7 @@ impl Observer for Live {
 
     fn second(&mut self, second: &Second) {
         if let Some(bar) = &self.bar {
-            // One line under the other: each fits a terminal of 80 columns.
+            // Use two lines, so that each fits into 80 columns.
             let cpu = since(&mut self.cpu);
             bar.set_message(format!("{}{cpu}\n{}", rates(second), times(second)));
             bar.inc(1);
@@ -61,7 +61,7 @@ impl Observer for Live {
     }
 }
 
-/// What the CPUs did since the last look.
+/// Formats the CPU utilization since `before`, and updates `before`.
 fn since(before: &mut Option<CpuTimes>) -> String {
     let now = CpuTimes::read(&Root::of_this_machine());
     let busy = now.zip(*before).and_then(|(now, before)| now.since(&before));
@@ -70,7 +70,7 @@ fn since(before: &mut Option<CpuTimes>) -> String {
 }
 
 impl Drop for Live {
-    /// Not when the measured time is over: its last second is told after that.
+    /// Clears the bar. `measured` would be too early, because the last second is reported after it.
     fn drop(&mut self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
@@ -81,14 +81,14 @@ impl Drop for Live {
 fn bar(duration_s: f64, label: &str) -> ProgressBar {
     let bar = ProgressBar::with_draw_target(Some(duration_s.ceil() as u64), ProgressDrawTarget::stderr());
     let style = ProgressStyle::with_template("{prefix} {wide_bar} {pos}/{len} s\n{msg}")
-        .expect("the template is one of ours")
+        .expect("the progress bar template is valid")
         .progress_chars("━╸ ");
     bar.set_style(style);
     bar.set_prefix(label.to_owned());
     bar
 }
 
-/// Seconds gathered into lines.
+/// Aggregates several seconds into one output line.
 struct Lines {
     step: usize,
     gathered: Vec<Second>,
@@ -99,7 +99,7 @@ impl Lines {
         Self { step, gathered: Vec::new() }
     }
 
-    /// A line when enough seconds have come: mean rates, and the worst of the times.
+    /// Adds a second. Every `step` seconds, returns a line with the mean rates and the worst latencies.
     fn next(&mut self, second: &Second) -> Option<String> {
         self.gathered.push(second.clone());
         if self.gathered.len() < self.step {
@@ -128,7 +128,7 @@ fn rates(second: &Second) -> String {
 
 fn times(second: &Second) -> String {
     format!(
-        "ack p50 {:>8}  p99 {:>8}  max {:>8}  generator late {:>8}",
+        "ack p50 {:>8}  p99 {:>8}  max {:>8}  generator lag {:>8}",
         number::rounded_time(second.ack_p50_us),
         number::rounded_time(second.ack_p99_us),
         number::rounded_time(second.ack_max_us),
@@ -136,7 +136,7 @@ fn times(second: &Second) -> String {
     )
 }
 
-/// Of the whole machine: whatever else runs on it counts.
+/// Formats the CPU utilization of the host, including all other processes.
 fn cpu(busy: &Busy) -> String {
     let steal = match busy.steal {
         share if share >= 0.005 => format!(", stolen {:.0} %", share * 100.0),

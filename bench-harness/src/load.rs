@@ -1,7 +1,8 @@
-//! Puts a load on a broker and accounts for every record of it.
+//! The load generator: runs a workload against a broker and accounts for every record.
 //!
-//! One thread for each part of the producers (`sender`) and of the consumers (`reader`); the calling thread conducts: it makes
-//! topics, says when to begin, puts the seconds together and judges in the end.
+//! Producers are spread over `sender` threads and consumers over `reader` threads. The calling thread
+//! (`orchestrator`) creates the topics, signals the start, merges the per-second statistics and validates the
+//! run.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -30,74 +31,75 @@ mod source;
 mod tally;
 mod wire;
 
-/// How a load is put on a broker.
+/// Options of the load generator.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Options {
     /// `HOST:PORT`, several separated by commas.
     pub(crate) bootstrap: String,
     pub(crate) target: TargetFacts,
     pub(crate) client: Client,
-    /// Outlasts restarts of the broker, and reads everything again in the end.
+    /// Survives broker restarts, and reads all records back at the end.
     pub(crate) verify: bool,
-    /// How long a broker may be out of reach before the run is given up; 15 s, or 120 s to verify, if not said.
+    /// How long a broker may be unreachable before the run is aborted. Defaults to 15 s, or 120 s with
+    /// `verify`.
     pub(crate) patience: Option<Duration>,
-    /// For producers, and as many for consumers; half of the machine's cores if not said.
+    /// The number of producer threads, and of consumer threads. Defaults to half of the host's cores.
     pub(crate) threads: Option<usize>,
-    /// Producing threads look at the clock again instead of sleeping.
+    /// Producer threads busy-wait instead of sleeping.
     pub(crate) spin: bool,
-    /// An HdrHistogram log of every second.
+    /// Where to write an HdrHistogram log with one interval per second.
     pub(crate) hlog: Option<PathBuf>,
-    /// As it was typed, for the result.
+    /// The command line, recorded in the result.
     pub(crate) command: Vec<String>,
-    /// Ends the run early; what was measured is kept.
+    /// Stops the run early, keeping the partial results.
     pub(crate) stop: Stop,
 }
 
-/// Whose client puts the load on a broker.
+/// The Kafka client that generates the load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Client {
-    /// This program's
+    /// The built-in client
     #[default]
     Own,
-    /// librdkafka, if this program was built with it
+    /// librdkafka; requires a build with the `librdkafka` feature
     Librdkafka,
 }
 
-/// Sees a run as it goes. Called on the thread that called [`run`].
+/// Receives the progress of a run, on the thread that called [`run`].
 pub(crate) trait Observer {
     /// The warm-up is over.
     fn measuring(&mut self) {}
-    /// A second of the measured time is complete.
+    /// A second of the measurement window is complete.
     fn second(&mut self, _second: &Second) {}
-    /// The measured time is over. Answers and deliveries may still be waited for.
+    /// The measurement window is over. Acknowledgements and deliveries may still be outstanding.
     fn measured(&mut self) {}
 }
 
-/// Why there is no result at all.
+/// An error that prevents any result.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LoadError {
-    /// The workload asks for what cannot be.
+    /// The workload or the options are invalid.
     #[error("{0}")]
     Workload(String),
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// It failed before anything was measured.
+    /// The run failed before anything was measured.
     #[error("{0}")]
     Failed(String),
 }
 
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(20);
-/// Nobody answers yet: most likely the address is wrong.
+/// The timeout of the first request. It is short because the likely cause of a failure is a wrong address.
 const FIRST_PATIENCE: Duration = Duration::from_secs(5);
 const DELETE_PATIENCE: Duration = Duration::from_secs(5);
-/// Many topics take their time.
+/// The base timeout for new partitions to get leaders.
 const CREATE_PATIENCE: Duration = Duration::from_secs(60);
 /// Apache Kafka on a busy disk creates about a hundred partitions a second.
 const CREATE_TIME_PER_PARTITION: Duration = Duration::from_millis(30);
-/// What is open beside the connections.
+/// File descriptors needed in addition to the connections.
 const FILES_BESIDE: u64 = 256;
 
-/// Runs a workload. The result has everything but the machine and what the broker's process cost.
+/// Runs a workload. The caller fills in the result's `machine` and `broker` fields.
 pub(crate) fn run(
     workload: &Workload,
     options: &Options,
@@ -111,11 +113,11 @@ pub(crate) fn run(
     })?;
     let prepared = prepare(&mut plan, &mut admin);
     let result = prepared.and_then(|()| conduct::conduct(plan, &mut admin, options, observer));
-    // A broker that is gone keeps its topics; the result says that it is gone.
+    // If the broker is down, the topics remain; the result already reports the outage.
     if let Err(error) = admin.retry(DELETE_PATIENCE, |admin| admin.delete(&topics))
         && result.is_ok()
     {
-        eprintln!("millstream-bench: topics {}.. were not deleted: {error}", topics.names[0]);
+        eprintln!("millstream-bench: failed to delete topics {}..: {error}", topics.names[0]);
     }
     result
 }
@@ -123,7 +125,8 @@ pub(crate) fn run(
 fn prepare(plan: &mut Plan, admin: &mut Admin) -> Result<(), LoadError> {
     let timeout = CREATE_PATIENCE + CREATE_TIME_PER_PARTITION * plan.topics.slots();
     let leaders = admin.wait_for_leaders(&plan.topics, timeout)?;
-    // Leaders that do not know yet that they lead would refuse the first records, and put them out of order.
+    // Wait until every leader serves requests. A leader that is not ready would reject the first records, and
+    // the retries would reorder them.
     admin.retry(timeout, |admin| admin.offsets(&plan.topics, Bound::Latest))?;
     if let Some(protocol) = plan.workload.consume.group {
         let topic_ids = admin.topic_ids(&plan.topics)?;

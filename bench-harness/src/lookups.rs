@@ -1,5 +1,6 @@
-//! `lookups`: many clients that connect at once and ask for all there is, as they do when a broker comes back, or what a console asks
-//! for when somebody opens it. No records move; what counts is what an answer costs the broker, and the memory that all of them take.
+//! The `lookups` command: many clients connect at once and request all topics' metadata, as after a broker
+//! restart, or all topic configs, as an admin console does. It measures the broker's CPU time per response
+//! and its memory; no records are sent.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -33,20 +34,20 @@ use crate::stop;
   millstream-bench lookups metadata --bootstrap HOST:9092 --pid 4242
   millstream-bench lookups configs --target kafka,fsync=os,label=kafka-default --clients 10 --output kafka.json")]
 pub(crate) struct Args {
-    /// What they ask for
+    /// What the clients request
     #[arg(value_enum)]
     what: What,
     #[command(flatten)]
     which: Which,
-    /// Made before, deleted afterwards
+    /// Number of topics, which are created before the run and deleted afterwards
     #[arg(long, default_value_t = 5_000, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     topics: u32,
-    /// Each connects, asks once, and goes
+    /// Number of clients; each connects, sends one request and disconnects
     #[arg(long, default_value_t = 1_000, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=50_000))]
     clients: u32,
     #[arg(long, default_value_t = 5, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     rounds: u32,
-    /// Write the result here, as JSON
+    /// Write the result to this file as JSON
     #[arg(short, long, value_name = "FILE.json")]
     output: Option<PathBuf>,
 }
@@ -56,7 +57,7 @@ pub(crate) struct Args {
 enum What {
     /// Topics, partitions and their leaders
     Metadata,
-    /// The settings of all topics
+    /// The configs of all topics
     Configs,
 }
 
@@ -69,7 +70,7 @@ struct Document {
     topics: u32,
     clients: u32,
     rounds: u32,
-    /// From the first request of a round to its last answer, all rounds together.
+    /// The time from a round's first request to its last response, summed over all rounds.
     seconds: f64,
     answers: u64,
     answer_bytes: u64,
@@ -102,7 +103,7 @@ fn measure(args: &Args, broker: &Broker, heading: Heading) -> Result<Document, F
         names: (0..args.topics).map(|at| format!("lookups-{run}-{at:05}")).collect(),
         partitions: 1,
     };
-    // So many at once, or a request would be too large.
+    // Create the topics in chunks, to limit the request size.
     for names in topics.names.chunks(500) {
         let some = TopicSet { names: names.to_vec(), partitions: 1 };
         admin.retry(PATIENCE, |admin| admin.create(&some, 1, &BTreeMap::new())).map_err(failed)?;
@@ -144,7 +145,7 @@ fn measure(args: &Args, broker: &Broker, heading: Heading) -> Result<Document, F
     })
 }
 
-/// What each client sends.
+/// Builds the request frame that every client sends.
 fn request(what: What, address: &str, topics: &TopicSet) -> Result<Bytes, ClientError> {
     match what {
         What::Metadata => {
@@ -169,7 +170,7 @@ fn request(what: What, address: &str, topics: &TopicSet) -> Result<Bytes, Client
     }
 }
 
-/// In the newest version that the broker serves.
+/// Encodes a request in the newest version that the broker supports.
 fn framed<Q: Message>(address: &str, key: ApiKey, request: &Q) -> Result<Bytes, ClientError> {
     let connection = Connection::open(address, PATIENCE)?;
     let unserved = || ClientError::Unserved { address: address.to_owned(), api: key.name() };
@@ -182,7 +183,8 @@ fn framed<Q: Message>(address: &str, key: ApiKey, request: &Q) -> Result<Bytes, 
     })
 }
 
-/// All connect and ask before the first is heard out. The bytes of the answers, and how long it took.
+/// Connects all clients and sends their requests, then reads the responses. Returns the response bytes and
+/// the elapsed nanoseconds.
 fn round(address: &str, clients: u32, frame: &[u8]) -> io::Result<(u64, i64)> {
     let mut streams = Vec::with_capacity(clients as usize);
     let began_ns = clock::now_ns();
@@ -225,12 +227,12 @@ fn markdown(it: &Document) -> String {
     let mut row = |name: &str, unit: &str, value: f64| {
         let _ = writeln!(text, "| {name} | {unit} | {} |", number::plain(value));
     };
-    row("answers", "1/s", it.answers as f64 / it.seconds);
-    row("an answer", "KiB", it.answer_bytes as f64 / it.answers.max(1) as f64 / 1024.0);
+    row("responses", "1/s", it.answers as f64 / it.seconds);
+    row("response size", "KiB", it.answer_bytes as f64 / it.answers.max(1) as f64 / 1024.0);
     if let Some(broker) = &it.broker {
         let cpu_us = broker.cost.cpu_us_per_record;
-        row("broker CPU", "µs/answer", cpu_us);
-        row("answers for a second of broker CPU", "", 1e6 / cpu_us);
+        row("broker CPU", "µs/response", cpu_us);
+        row("responses per broker CPU second", "", 1e6 / cpu_us);
         row("broker memory before", "MiB", broker.resident_before_bytes as f64 / 1_048_576.0);
         row("broker memory, peak", "MiB", broker.cost.peak_resident_bytes as f64 / 1_048_576.0);
     }

@@ -1,7 +1,7 @@
-//! What a result was measured on: facts of the machine, kept with every result.
+//! Facts about the host, which are stored with every result.
 //!
-//! Everything is read below one folder, `/` outside tests, and whatever cannot be read is left out: a fact that is not
-//! known is not guessed.
+//! All files are read relative to a root directory, which is `/` outside tests. A fact that cannot be read is
+//! omitted, never guessed.
 
 mod disk;
 mod interrupts;
@@ -15,15 +15,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
 
-/// Show what is written into every result about this machine.
+/// Print the host facts that are stored with every result.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Where the broker keeps its data: its disk is described.
+    /// The broker's data directory, whose disk is described.
     #[arg(long, default_value = ".")]
     data_dir: PathBuf,
 }
 
-/// Has the kernel write back what it keeps of files, and forget it. False if this process may not ask for that.
+/// Syncs and drops the page cache. Returns `false` if this process lacks the permission.
 pub(crate) fn empty_page_cache() -> bool {
     rustix::fs::sync();
     fs::write("/proc/sys/vm/drop_caches", "1").is_ok()
@@ -32,19 +32,19 @@ pub(crate) fn empty_page_cache() -> bool {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Facts {
-    /// Differs between machines and says nothing else of them.
+    /// An opaque hash that distinguishes hosts.
     pub(crate) id: Option<String>,
     pub(crate) kernel: Option<String>,
     pub(crate) mitigations: Option<String>,
     pub(crate) cpu: Cpu,
     pub(crate) memory: Memory,
     pub(crate) clocksource: Option<String>,
-    /// What it runs in, if it is no bare machine.
+    /// The hypervisor, if this is a virtual machine.
     pub(crate) virtualisation: Option<String>,
     pub(crate) limits: Limits,
     pub(crate) load_1_min: Option<f64>,
     pub(crate) disk: Option<Disk>,
-    /// The busiest since the start, with the CPUs that answer them.
+    /// The busiest interrupts since boot, with the CPUs that handle them.
     pub(crate) interrupts: Vec<Interrupt>,
 }
 
@@ -54,7 +54,7 @@ pub(crate) struct Cpu {
     pub(crate) model: Option<String>,
     pub(crate) logical: usize,
     pub(crate) cores: usize,
-    /// How many CPUs have which governor.
+    /// The number of CPUs per frequency governor.
     pub(crate) governors: BTreeMap<String, usize>,
     pub(crate) frequency_driver: Option<String>,
     pub(crate) turbo: Option<bool>,
@@ -71,7 +71,7 @@ pub(crate) struct Memory {
     pub(crate) transparent_huge_pages: Option<String>,
 }
 
-/// What this process may use, if that is less than there is.
+/// The cgroup limits and rlimits of this process.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Limits {
@@ -80,18 +80,18 @@ pub(crate) struct Limits {
     pub(crate) open_files: Option<u64>,
 }
 
-/// The disk under the data directory.
+/// The disk that holds the data directory.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Disk {
     pub(crate) mount: String,
     pub(crate) filesystem: String,
     pub(crate) options: String,
-    /// The block device's name; None for what has none (tmpfs, overlay, network).
+    /// The block device's name; `None` for tmpfs, overlay and network file systems.
     pub(crate) device: Option<String>,
     pub(crate) model: Option<String>,
     pub(crate) is_rotational: Option<bool>,
-    /// The kernel's word: `write back` has to be flushed, `write through` not.
+    /// The kernel's `write_cache` value: `write back` needs cache flushes, `write through` does not.
     pub(crate) cache: Option<String>,
     pub(crate) scheduler: Option<String>,
     pub(crate) size_bytes: Option<u64>,
@@ -104,11 +104,11 @@ pub(crate) struct Interrupt {
     pub(crate) number: u32,
     pub(crate) name: String,
     pub(crate) count: u64,
-    /// As the kernel writes a list: `0-3,8`.
+    /// A CPU list in the kernel's format, such as `0-3,8`.
     pub(crate) cpus: String,
 }
 
-/// What all CPUs did since the start, in ticks.
+/// The cumulative times of all CPUs since boot, in ticks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CpuTimes {
     pub(crate) idle: u64,
@@ -116,27 +116,28 @@ pub(crate) struct CpuTimes {
     pub(crate) total: u64,
 }
 
-/// Shares of all CPU time over a while, 0 to 1.
+/// Fractions of all CPU time over an interval, from 0 to 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Busy {
     pub(crate) busy: f64,
-    /// Wanted by this machine and given to another one.
+    /// Time that the hypervisor gave to other virtual machines.
     pub(crate) steal: f64,
 }
 
-/// Where `/proc` and `/sys` are.
+/// The directory that contains `proc` and `sys`.
 #[derive(Clone, Debug)]
 pub(crate) struct Root(pub(crate) PathBuf);
 
 pub(crate) fn main(args: Args) -> Result<(), Failure> {
     let facts = Facts::read(&Root::of_this_machine(), Some(&args.data_dir));
     let text = serde_json::to_string_pretty(&facts)
-        .map_err(|error| Failure::failed(format!("facts cannot be written as JSON: {error}")))?;
+        .map_err(|error| Failure::failed(format!("failed to serialize the host facts as JSON: {error}")))?;
     println!("{text}");
     Ok(())
 }
 
-/// For a result's `machine`. `data_dir` is the broker's, if it is on this machine.
+/// Returns the facts for a result's `machine` field. `data_dir` is the broker's data directory, if it is on
+/// this host.
 pub(crate) fn facts(data_dir: Option<&Path>) -> serde_json::Value {
     serde_json::to_value(Facts::read(&Root::of_this_machine(), data_dir)).unwrap_or_default()
 }
@@ -146,7 +147,7 @@ impl Root {
         Self(PathBuf::from("/"))
     }
 
-    /// A file's text without the white space around it; None if it cannot be read or says nothing.
+    /// Reads a file and trims it. Returns `None` if it is unreadable or empty.
     fn text(&self, path: &str) -> Option<String> {
         let text = fs::read_to_string(self.0.join(path)).ok()?;
         let text = text.trim();
@@ -179,7 +180,7 @@ impl Facts {
         self.kernel.is_some() || self.cpu.model.is_some()
     }
 
-    /// Results whose machines differ in this may not stand side by side.
+    /// A key that must be equal for results to be comparable.
     pub(crate) fn identity(&self) -> String {
         let disk = self.disk.as_ref().map(|disk| (&disk.device, &disk.model, &disk.filesystem, &disk.cache));
         format!("{} {disk:?}", self.identity_without_disk())
@@ -191,7 +192,7 @@ impl Facts {
         format!("{:?}", (&self.id, &self.kernel, cpu, self.memory_gib().to_bits(), &self.clocksource, limits))
     }
 
-    /// In one line.
+    /// A one-line description of the host.
     pub(crate) fn title(&self) -> String {
         let mut parts = vec![self.cpu.model.clone().unwrap_or_else(|| "unknown CPU".to_owned())];
         parts.push(format!("{} CPUs", self.cpu.logical));
@@ -201,7 +202,7 @@ impl Facts {
         parts.join(", ")
     }
 
-    /// For people: name and value.
+    /// Name and value pairs, for display.
     pub(crate) fn lines(&self) -> Vec<(&'static str, String)> {
         let mut lines = Vec::new();
         let mut line = |name, value: Option<String>| lines.extend(value.map(|value| (name, value)));
@@ -230,7 +231,7 @@ impl Facts {
     }
 
     fn memory_gib(&self) -> f64 {
-        // The kernel keeps a part for itself that differs from one version to the next.
+        // Round, because the memory that the kernel reserves differs between versions.
         (self.memory.total_bytes as f64 / f64::from(1 << 30) * 10.0).round() / 10.0
     }
 }

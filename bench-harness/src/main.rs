@@ -50,7 +50,7 @@ use clap::Parser;
 
 use failure::Failure;
 
-/// Measures Kafka-compatible brokers so that a rival would accept the figures.
+/// Benchmarks Kafka-compatible brokers, accounting for every record and avoiding coordinated omission.
 #[derive(Debug, Parser)]
 #[command(name = "millstream-bench", version)]
 struct CommandLine {
@@ -60,32 +60,32 @@ struct CommandLine {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Run a workload on several targets in turns: medians, spreads, ratios
+    /// Run a workload on several targets, interleaved, and report medians, ranges and ratios
     Compare(compare::Args),
-    /// Latency against rate, up to what a target can take
+    /// Measure latency at increasing rates, up to a target's peak throughput
     Sweep(sweep::Args),
-    /// Latency and peak throughput against the number of partitions, beside the bare disk
+    /// Measure latency and peak throughput by partition count, with the bare disk as a baseline
     Partitions(partitions::Args),
     /// Start a target and keep it running, so that several commands share one warm broker
     Start(start::Args),
-    /// Coordinators of groups: heartbeats, commits, and groups that form anew
+    /// Benchmark the group coordinator: heartbeats, offset commits and rebalances
     Groups(groups::Args),
-    /// Transactions of many producers: how many a second, and how long each takes
+    /// Measure transaction throughput and latency with many producers
     Transactions(transactions::Args),
-    /// Many clients that connect at once and ask for all topics, or their settings
+    /// Measure Metadata or DescribeConfigs requests from many clients that connect at once
     Lookups(lookups::Args),
-    /// Time to serve: when empty, and after a kill with much on disk
+    /// Measure startup time, both with no data and after a kill under load
     Recovery(recovery::Args),
-    /// The physical limit: bare io_uring on disk and network
+    /// Measure the hardware limits of disk and network with bare io_uring
     Raw(raw::Args),
-    /// Targets: list, show, fetch what they need
+    /// List or show targets, or download what they need
     Target(target::Args),
     Workloads(workload::list::Args),
     ImportOmb(omb::Args),
     Report(report::Args),
     Machine(machine::Args),
     Doctor(doctor::Args),
-    /// Run a workload on a broker and account for every record
+    /// Run a workload against a running broker and account for every record
     Run(run::Args),
 }
 
@@ -111,7 +111,7 @@ fn run(command: Command) -> Result<(), Failure> {
             | Command::Lookups(_)
             | Command::Run(_)
     ) {
-        stop::listen().map_err(|error| Failure::failed(format!("no signals can be caught: {error}")))?;
+        stop::listen().map_err(|error| Failure::failed(format!("failed to install signal handlers: {error}")))?;
     }
     match command {
         Command::Compare(args) => compare::main(&args),

@@ -1,6 +1,6 @@
-//! Numbers as people read and write them.
+//! Formats numbers for display, and parses durations.
 
-/// Three or four digits that matter, thousands apart.
+/// Formats a value with about three significant digits and thousands separators.
 pub(crate) fn plain(value: f64) -> String {
     let size = value.abs();
     let decimals = match size {
@@ -13,12 +13,12 @@ pub(crate) fn plain(value: f64) -> String {
     grouped(&format!("{value:.decimals$}"))
 }
 
-/// All digits, thousands apart.
+/// Formats an integer with thousands separators.
 pub(crate) fn whole(value: u64) -> String {
     grouped(&value.to_string())
 }
 
-/// A number of things.
+/// Formats a count with a noun, such as "1 topic" or "2 topics".
 pub(crate) fn of(count: u32, thing: &str) -> String {
     let plural = if count == 1 { "" } else { "s" };
     format!("{} {thing}{plural}", whole(count.into()))
@@ -39,7 +39,7 @@ fn grouped(text: &str) -> String {
     format!("{sign}{grouped}{point}{fraction}")
 }
 
-/// A time in the unit that fits: for axes.
+/// Formats microseconds in a suitable unit, for plot axes.
 pub(crate) fn time(us: f64) -> String {
     let (value, unit) = match us {
         _ if us >= 999_999.5 => (us / 1e6, "s"),
@@ -50,7 +50,7 @@ pub(crate) fn time(us: f64) -> String {
     format!("{} {unit}", short(value))
 }
 
-/// A time to three digits, in the unit that fits: for reading while it changes.
+/// Formats microseconds in a suitable unit, rounded to three significant digits.
 pub(crate) fn rounded_time(us: f64) -> String {
     if us <= 0.0 || !us.is_finite() {
         return "–".to_owned();
@@ -59,7 +59,7 @@ pub(crate) fn rounded_time(us: f64) -> String {
     time((us / step).round() * step)
 }
 
-/// A count in the unit that fits: for axes.
+/// Formats a count with a k or M suffix, for plot axes.
 pub(crate) fn count(value: f64) -> String {
     match value {
         _ if value >= 1e6 => format!("{} M", short(value / 1e6)),
@@ -68,11 +68,11 @@ pub(crate) fn count(value: f64) -> String {
     }
 }
 
-/// UTC, to the second.
+/// Formats a Unix timestamp in milliseconds as a UTC date and time.
 pub(crate) fn date(ms: i64) -> String {
     let seconds = ms.div_euclid(1000);
     let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-    // The Gregorian calendar repeats every 400 years; here years begin in March, so that leap days come last.
+    // The Gregorian calendar repeats every 400 years. Years start in March here, so that leap days come last.
     let shifted = days + 719_468;
     let (era, day) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
     let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
@@ -94,7 +94,7 @@ fn short(value: f64) -> String {
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// `10s`, `500ms`, `2m`, `1h`, or seconds without a unit.
+/// Parses a duration into seconds: `10s`, `500ms`, `2m`, `1h`, or a plain number of seconds.
 pub(crate) fn seconds(text: &str) -> Result<f64, String> {
     let digits = text.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
     let unit = match &text[digits.len()..] {
@@ -104,10 +104,10 @@ pub(crate) fn seconds(text: &str) -> Result<f64, String> {
         "h" => 3_600.0,
         unit => return Err(format!("unknown unit {unit:?}: expected ms, s, m or h")),
     };
-    let number: f64 = digits.parse().map_err(|_| format!("{text:?} is no time, as 10s is"))?;
+    let number: f64 = digits.parse().map_err(|_| format!("{text:?} is not a duration such as 10s"))?;
     match (0.0..=SECONDS_MAX).contains(&(number * unit)) {
         true => Ok(number * unit),
-        false => Err("a time from 0 to 30 days is asked".into()),
+        false => Err("the duration must be between 0 and 30 days".into()),
     }
 }
 

@@ -1,6 +1,7 @@
-//! `import-omb`: a workload of the OpenMessaging Benchmark, and its Kafka driver, as a workload file of ours.
+//! The `import-omb` command: converts an OpenMessaging Benchmark (OMB) workload and its Kafka driver file
+//! into a workload file.
 //!
-//! What has no counterpart is said, in the file and on standard error; nothing is dropped in silence.
+//! Settings without an equivalent are reported, both in the output file and on standard error.
 
 mod driver;
 mod yaml;
@@ -15,7 +16,7 @@ use crate::workload::check::VALUE_BYTES_MIN;
 use crate::workload::{Arrivals, Consume, From, Keys, Produce, Records, Topics, Workload};
 use yaml::Entry;
 
-/// Turn an OpenMessaging Benchmark workload into a workload file.
+/// Convert an OpenMessaging Benchmark workload into a workload file.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
     /// The workload's YAML file.
@@ -23,34 +24,34 @@ pub(crate) struct Args {
     /// The Kafka driver's YAML file: acks, linger, batch size, codec, topic settings.
     #[arg(long)]
     driver: Option<PathBuf>,
-    /// Where to write; standard output if not given.
+    /// Output file; defaults to standard output.
     #[arg(long, short)]
     output: Option<PathBuf>,
 }
 
-/// What came of a conversion.
+/// The result of a conversion.
 #[derive(Clone, Debug, PartialEq)]
 struct Converted {
     workload: Workload,
-    /// What could not be carried over, for the person who asked.
+    /// Messages about settings that were dropped or changed.
     notes: Vec<String>,
 }
 
-/// Keys that change nothing of what a run means here, or that our harness does in another way: key and why.
+/// OMB settings that are ignored, each with the reason.
 const LEFT_OUT: &[(&str, &str)] = &[
-    ("randomizedPayloadPoolSize", "each value is made anew"),
+    ("randomizedPayloadPoolSize", "the harness generates its own payloads"),
     ("messageRateReceivedForSubscription", "consumers read everything"),
-    ("producerStartRate", "the rate is not searched in a run; `sweep` does that"),
-    ("acceptableBacklog", "the rate is not searched in a run; `sweep` does that"),
-    ("producerIncrementRate", "the rate does not rise in a run; `sweep` measures several rates"),
-    ("producerIncrementSeconds", "the rate does not rise in a run; `sweep` measures several rates"),
+    ("producerStartRate", "a run has a fixed rate; use `sweep` to search for the highest one"),
+    ("acceptableBacklog", "a run has a fixed rate; use `sweep` to search for the highest one"),
+    ("producerIncrementRate", "a run has a fixed rate; use `sweep` to measure several rates"),
+    ("producerIncrementSeconds", "a run has a fixed rate; use `sweep` to measure several rates"),
     ("producerPauseBeforeDrain", "producers do not pause"),
     ("producerPauseDuringDrain", "producers do not pause"),
-    ("backlogDrainRatio", "the run lasts as long as it says"),
+    ("backlogDrainRatio", "a run has a fixed duration"),
     ("logHistograms", "histograms are always kept"),
 ];
 
-/// How many keys the original makes.
+/// The number of distinct keys that OMB generates.
 const KEYS: u64 = 10_000;
 const WARM_UP_MINUTES: f64 = 1.0;
 
@@ -66,7 +67,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
     } else {
         converted
             .notes
-            .push("no --driver: acks, linger, batch size and topic settings are our defaults".into());
+            .push("no --driver: acks, linger, batch size and topic settings use this program's defaults".into());
     }
     let wrongs = converted.workload.check();
     if !wrongs.is_empty() {
@@ -91,7 +92,7 @@ fn to_toml(converted: &Converted) -> Result<String, Failure> {
         let _ = writeln!(text, "# {}", note.replace('\n', " "));
     }
     let body = toml::to_string(&converted.workload)
-        .map_err(|error| Failure::failed(format!("the workload cannot be written as TOML: {error}")))?;
+        .map_err(|error| Failure::failed(format!("failed to serialize the workload as TOML: {error}")))?;
     Ok(text + &body)
 }
 
@@ -101,7 +102,7 @@ fn convert(path: &str, text: &str) -> Result<Converted, Problem> {
     let mut notes = Vec::new();
     for (key, why) in LEFT_OUT {
         if fields.find(key).is_some() {
-            notes.push(format!("`{key}` is left out: {why}"));
+            notes.push(format!("`{key}` is ignored: {why}"));
         }
     }
     let name = fields.needed("name")?.value.clone();
@@ -114,7 +115,7 @@ fn convert(path: &str, text: &str) -> Result<Converted, Problem> {
     let produce = produce(&fields, topics.count, &mut notes)?;
     let consume = consume(&fields, records.bytes, &mut notes)?;
     let workload = Workload {
-        about: format!("Made from the OpenMessaging Benchmark workload {}.", file_name(path)),
+        about: format!("Converted from the OpenMessaging Benchmark workload {}.", file_name(path)),
         name,
         duration_s: 60.0 * fields.number_needed::<f64>("testDurationMinutes")?,
         warm_up_s: 60.0 * fields.number("warmupDurationMinutes")?.unwrap_or(WARM_UP_MINUTES),
@@ -135,7 +136,8 @@ fn records(fields: &Fields<'_>, notes: &mut Vec<String>) -> Result<Records, Prob
     let mut bytes: u32 = fields.number_needed("messageSize")?;
     if bytes < VALUE_BYTES_MIN {
         notes.push(format!(
-            "messageSize {bytes} became {VALUE_BYTES_MIN}: a value holds its number, its time and a checksum"
+            "messageSize {bytes} was raised to {VALUE_BYTES_MIN}: a value must hold a sequence number, a \
+             timestamp and a checksum"
         ));
         bytes = VALUE_BYTES_MIN;
     }
@@ -150,7 +152,7 @@ fn records(fields: &Fields<'_>, notes: &mut Vec<String>) -> Result<Records, Prob
         Some(entry) => match entry.value.as_str() {
             "NO_KEY" => Keys::None,
             "KEY_ROUND_ROBIN" | "RANDOM_NANO" => {
-                notes.push(format!("keyDistributor {}: {KEYS} keys, all as often", entry.value));
+                notes.push(format!("keyDistributor {}: {KEYS} uniformly distributed keys", entry.value));
                 Keys::Uniform { count: KEYS }
             }
             other => return Err(fields.problem(entry, format!("unknown keyDistributor `{other}`"))),
@@ -165,8 +167,8 @@ fn produce(fields: &Fields<'_>, topics: u32, notes: &mut Vec<String>) -> Result<
     let arrivals = if rate > 0.0 { Arrivals::Fixed } else { Arrivals::Max };
     if arrivals == Arrivals::Max {
         notes.push(
-            "producerRate 0 became arrivals = \"max\": as fast as records are taken, whose latency says how deep \
-             queues are; `sweep` finds the highest rate that holds"
+            "producerRate 0 became arrivals = \"max\", where latency mainly reflects queue depth; use \
+             `sweep` to find the highest sustainable rate"
                 .into(),
         );
     }
@@ -190,15 +192,15 @@ fn consume(fields: &Fields<'_>, record_bytes: u32, notes: &mut Vec<String>) -> R
     let backlog_records = backlog_gib.saturating_mul(1 << 30) / u64::from(record_bytes.max(1));
     if backlog_records > 0 {
         notes.push(format!(
-            "consumerBacklogSizeGB {backlog_gib}: {backlog_records} records are written before; the run ends when \
-             its time is over, not when they are read"
+            "consumerBacklogSizeGB {backlog_gib}: {backlog_records} records are written in advance; the \
+             run stops after its duration, not when they have been read"
         ));
     }
     let from = if backlog_records > 0 { From::Beginning } else { From::End };
     Ok(Consume { consumers, from, backlog_records, ..Consume::default() })
 }
 
-/// A file's settings.
+/// The settings of one OMB workload file.
 struct Fields<'a> {
     path: &'a str,
     entries: Vec<Entry>,
@@ -228,7 +230,7 @@ impl Fields<'_> {
         match self.entries.iter().find(|entry| !names().any(|name| name == entry.key)) {
             None => Ok(()),
             Some(entry) if entry.key == "driverClass" => {
-                Err(self.problem(entry, "this is a driver's file: give it with --driver".into()))
+                Err(self.problem(entry, "this is a driver file; pass it with --driver".into()))
             }
             Some(entry) => {
                 let suggestion = toml_file::did_you_mean(&entry.key, names());
@@ -259,9 +261,9 @@ impl Fields<'_> {
     }
 
     fn read<N: std::str::FromStr>(&self, entry: &Entry) -> Result<N, Problem> {
-        // YAML of Java's making may write 1_000_000.
+        // YAML written for Java may use underscores, as in 1_000_000.
         entry.value.replace('_', "").parse().map_err(|_| {
-            self.problem(entry, format!("`{}`: `{}` is not a number that fits", entry.key, entry.value))
+            self.problem(entry, format!("`{}`: `{}` is not a valid number for this setting", entry.key, entry.value))
         })
     }
 

@@ -1,5 +1,5 @@
-//! `partitions`: the same records over more and more partitions, paced and at peak; targets and the bare disk
-//! take turns.
+//! The `partitions` command: runs the same workload at increasing partition counts, at a fixed rate and at
+//! peak. Targets and the bare-disk baseline are interleaved.
 
 use std::fs;
 use std::thread;
@@ -25,40 +25,40 @@ pub(crate) mod findings;
 #[derive(Debug, clap::Args)]
 #[command(
     mut_arg("workload", |arg| arg.required(false).default_value("partitions-1k")),
-    after_help = "`report` turns the output directory into tables and plots. Give a JVM a run-in, as in `compare`.
+    after_help = "`report` converts the output directory into tables and plots. Warm up a JVM with run-in, as in `compare`.
 
 Examples:
   millstream-bench partitions --target millstream,run-in=1s --target kafka,fsync=os,run-in=90s --output by-partitions
   millstream-bench partitions --target millstream --counts 10,5000 --rate 20000 --peak-rounds 0"
 )]
 pub(crate) struct Args {
-    /// What to measure, as in `compare`; may be given several times
+    /// Target to measure, as in `compare`; may be repeated
     #[arg(long = "target", short, required = true, value_name = "TARGET")]
     targets: Vec<String>,
-    /// Numbers of partitions, instead of the workload's
+    /// Partition counts; overrides the workload
     #[arg(long, value_delimiter = ',', default_value = "8,100,1000,10000", value_name = "N,...")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     counts: Vec<u32>,
-    /// Paced runs of each target for each number of partitions
+    /// Fixed-rate runs per target and partition count
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
-    /// Runs at peak throughput; as many as --rounds by default
+    /// Peak-throughput runs per target and partition count; defaults to --rounds
     #[arg(long, value_name = "ROUNDS", value_parser = clap::value_parser!(u32).range(0..=1000))]
     peak_rounds: Option<u32>,
-    /// At most so many rounds of either kind above 1,000 partitions, whose creation may take minutes
+    /// Maximum rounds of either kind above 1,000 partitions, which can take minutes to create
     #[arg(long, value_name = "ROUNDS", value_parser = clap::value_parser!(u32).range(1..=1000))]
     large_rounds: Option<u32>,
-    /// Records a second of the paced runs, instead of the workload's
+    /// Records per second in the fixed-rate runs; overrides the workload
     #[arg(long, value_name = "N")]
     rate: Option<f64>,
-    /// Do not measure the bare disk, as for brokers on other machines
+    /// Skip the bare-disk baseline, for example when the brokers are on other hosts
     #[arg(long)]
     no_floor: bool,
     #[command(flatten)]
     options: Options,
 }
 
-/// What `partitions.json` has.
+/// The contents of `partitions.json`.
 #[derive(Serialize)]
 struct Document {
     #[serde(flatten)]
@@ -67,7 +67,7 @@ struct Document {
     findings: Findings,
 }
 
-/// One turn for every target and the bare disk.
+/// One round at one partition count and pace, run on every target and on the bare disk.
 #[derive(Clone, Copy, Debug)]
 struct Step {
     partitions: u32,
@@ -83,10 +83,11 @@ struct Sweep<'a> {
     document: Document,
 }
 
-/// The full results of the runs, apart: `report` would give each partition count a section of its own.
+/// The subdirectory for the individual run results. In the main directory, `report` would give each partition
+/// count its own section.
 const RUNS: &str = "runs";
 const LARGE_ABOVE: u32 = 1_000;
-/// Longer than the shipped targets delay the deletion of a topic's files.
+/// Longer than the built-in targets' delay before they delete a topic's files.
 const IDLE_WINDOW: Duration = Duration::from_millis(600);
 const IDLE_CPU_SHARE: f64 = 0.1;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -116,7 +117,8 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     }
 }
 
-/// Counts rise, so that what a broker retains from many partitions does not weigh on its runs with few.
+/// Lists the steps by ascending partition count, so that leftovers from large counts do not affect runs with
+/// small ones.
 fn steps(counts: &[u32], rounds: u32, peak_rounds: u32) -> Vec<Step> {
     let mut counts = counts.to_vec();
     counts.sort_unstable();
@@ -144,7 +146,7 @@ fn check(workload: &Workload, steps: &[Step]) -> Result<(), Failure> {
 impl Step {
     fn workload(self, paced: &Workload) -> Workload {
         let mut workload = paced.clone();
-        // The fewest equal topics that a broker agrees to create.
+        // Use the fewest equally sized topics that a broker will create.
         let least = self.partitions.div_ceil(CREATE_PARTITIONS_MAX);
         let topics = (least..self.partitions).find(|topics| self.partitions.is_multiple_of(*topics));
         workload.topics.count = topics.unwrap_or(self.partitions);
@@ -225,7 +227,7 @@ impl<'a> Sweep<'a> {
         });
     }
 
-    /// A disk that cannot be measured, as without io_uring, does not keep the brokers from being measured.
+    /// Measures the bare disk. If that fails, for example without io_uring, the brokers are still measured.
     fn run_floor(&mut self, step: Step, workload: &Workload) {
         self.begin_turn(step, BARE_DISK);
         self.session.settle();
@@ -249,7 +251,8 @@ impl<'a> Sweep<'a> {
         }
     }
 
-    /// Waits until running brokers are idle: deleting thousands of partitions goes on long after the response.
+    /// Prints the step and waits until the running brokers are idle, because deleting thousands of partitions
+    /// continues long after the response.
     fn begin_turn(&self, step: Step, name: &str) {
         let partitions = number::of(step.partitions, "partition");
         eprintln!("{partitions}, {}, round {}: {name}", step.pace.name(), step.round);

@@ -1,9 +1,9 @@
-//! What every record's value says about itself, so that whoever reads it can judge it alone: whose it is, its number, when
-//! it should have been sent, and a checksum that no broker has a hand in.
+//! The format of record values. Each value can be verified on its own: it holds its producer, sequence
+//! number, scheduled send time and an end-to-end checksum.
 //!
-//! `magic u32, run u32, producer u32, slot u32, sequence u64, intended i64, checksum u32`, big-endian, then the body. The
-//! checksum is of the 32 bytes before it and of the body's own checksum: bodies are made once and sent often, so that a
-//! producer sums up 36 bytes a record, whatever its size.
+//! The layout is `magic u32, run u32, producer u32, slot u32, sequence u64, intended i64, checksum u32`,
+//! big-endian, followed by the body. The checksum covers the preceding 32 bytes and the body's own checksum.
+//! Bodies are generated once and reused, so a producer checksums only 36 bytes per record, whatever its size.
 
 use protocol::crc32c::crc32c;
 
@@ -13,17 +13,17 @@ pub(crate) const HEAD_BYTES: usize = 36;
 const MAGIC: u32 = 0x6d73_6231;
 const CHECKSUM_AT: usize = 32;
 
-/// Who a record is.
+/// The identity and scheduled send time of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stamp {
-    /// Which run, so that records of another are not taken for this one's.
+    /// The run ID, which distinguishes this run's records from those of other runs.
     pub(crate) run: u32,
     pub(crate) producer: u32,
-    /// The partition it was sent to, counted over all topics of the run.
+    /// The destination partition, as an index across all topics of the run.
     pub(crate) slot: u32,
-    /// Counted by producer and slot, from 0, without gaps.
+    /// Counts from 0 without gaps, per producer and slot.
     pub(crate) sequence: u64,
-    /// CLOCK_MONOTONIC.
+    /// The scheduled send time, in `CLOCK_MONOTONIC`.
     pub(crate) intended_ns: i64,
 }
 
@@ -43,14 +43,14 @@ impl Stamp {
         head
     }
 
-    /// None for a value that is not, byte by byte, one that was sent.
+    /// Parses and verifies a value. Returns `None` if it differs in any byte from a value that was sent.
     #[inline]
     pub(crate) fn read(value: &[u8]) -> Option<Self> {
         let (head, body) = value.split_first_chunk::<HEAD_BYTES>()?;
         let mut summed = *head;
         summed[CHECKSUM_AT..].copy_from_slice(&crc32c(body).to_be_bytes());
-        let u32_at = |at: usize| u32::from_be_bytes(*head[at..].first_chunk().expect("inside the head"));
-        let u64_at = |at: usize| u64::from_be_bytes(*head[at..].first_chunk().expect("inside the head"));
+        let u32_at = |at: usize| u32::from_be_bytes(*head[at..].first_chunk().expect("the offset is within the header"));
+        let u64_at = |at: usize| u64::from_be_bytes(*head[at..].first_chunk().expect("the offset is within the header"));
         if u32_at(0) != MAGIC || u32_at(CHECKSUM_AT) != crc32c(&summed) {
             return None;
         }
@@ -64,19 +64,19 @@ impl Stamp {
     }
 }
 
-/// What follows the head.
+/// The part of a value after the header.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Body<'a> {
     pub(crate) bytes: &'a [u8],
     pub(crate) crc: u32,
 }
 
-/// The bodies that a thread sends in turn.
+/// The bodies that a thread cycles through.
 #[derive(Debug)]
 pub(crate) struct Bodies {
     bodies: Vec<(Vec<u8>, u32)>,
     next: usize,
-    /// How much of a body is made anew for each record, and from what.
+    /// The number of bytes regenerated for each record, and their random source.
     fresh: Option<(usize, Random)>,
 }
 
@@ -84,8 +84,9 @@ const BODIES_MAX: usize = 64;
 const BODIES_BYTES_MAX: usize = 8 << 20;
 
 impl Bodies {
-    /// For values of `value_bytes`. `randomness` is the share that has no pattern. Where a codec packs several records
-    /// together it would find the body of one in another: `is_fresh` makes each body anew.
+    /// Creates bodies for values of `value_bytes`, of which the fraction `randomness` is incompressible.
+    /// `is_fresh` regenerates the body for each record, so that a codec cannot exploit repeated bodies within
+    /// a batch.
     pub(crate) fn new(value_bytes: usize, randomness: f64, is_fresh: bool, mut random: Random) -> Self {
         let bytes = value_bytes.saturating_sub(HEAD_BYTES);
         let random_bytes = ((value_bytes as f64 * randomness) as usize).min(bytes);

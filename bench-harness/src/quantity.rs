@@ -1,14 +1,14 @@
-//! What runs are compared by: one list for every table.
+//! The metrics by which runs are compared. All tables use this one list.
 
 use crate::result::{Percentiles, RunResult};
 
-/// One figure of a run.
+/// One metric of a run.
 pub(crate) struct Quantity {
     pub(crate) name: &'static str,
     pub(crate) unit: &'static str,
-    /// As a column of a CSV file: the unit is in the name.
+    /// The CSV column name, which includes the unit.
     pub(crate) column: &'static str,
-    /// None: neither is.
+    /// `None` if neither direction is better.
     pub(crate) lower_is_better: Option<bool>,
     pub(crate) of: fn(&RunResult) -> Option<f64>,
 }
@@ -27,7 +27,7 @@ const LESS: Option<bool> = Some(true);
 const MORE: Option<bool> = Some(false);
 const MIB: f64 = 1_048_576.0;
 
-/// In the order of the tables.
+/// All metrics, in table order.
 pub(crate) const QUANTITIES: &[Quantity] = &[
     quantity("acknowledged", "records/s", "acked_per_s", MORE, |r| Some(r.records.acked_per_s)),
     quantity("acknowledged", "MiB/s", "acked_mib_per_s", MORE, |r| Some(r.records.acked_mib_per_s)),

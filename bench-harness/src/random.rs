@@ -1,9 +1,9 @@
-//! Numbers that look random and are the same for the same seed, on every machine and in every version.
+//! A seeded pseudo-random generator whose output is the same on every host and in every version.
 
 use protocol::ids::Uuid;
 use rustix::rand::{GetRandomFlags, getrandom};
 
-/// SplitMix64: one addition and a mix; passes what statistics ask of a load's arrivals, keys and contents.
+/// SplitMix64, which is fast and statistically good enough for arrivals, keys and payloads.
 #[derive(Clone, Debug)]
 pub(crate) struct Random {
     state: u64,
@@ -14,7 +14,7 @@ impl Random {
         Self { state: seed }
     }
 
-    /// One of many streams of a seed that have nothing to do with each other.
+    /// Returns one of many independent streams for a seed.
     pub(crate) fn stream(seed: u64, stream: u64) -> Self {
         let mut first = Self::new(seed);
         Self { state: first.bits() ^ Self::new(stream.wrapping_mul(0xd1b5_4a32_d192_ed03)).bits() }
@@ -28,13 +28,13 @@ impl Random {
         mixed ^ mixed >> 31
     }
 
-    /// Greater than 0 and at most 1, so that it has a logarithm.
+    /// Returns a value in (0, 1], so that its logarithm is finite.
     #[inline]
     pub(crate) fn unit(&mut self) -> f64 {
         ((self.bits() >> 11) + 1) as f64 / (1u64 << 53) as f64
     }
 
-    /// Less than `bound`, which is not 0.
+    /// Returns a value below `bound`, which must not be 0.
     #[inline]
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         // The bias of the product is at most bound / 2^64.
@@ -49,10 +49,10 @@ impl Random {
     }
 }
 
-/// An id that nobody else has. This one is different each time.
+/// Returns a unique ID from the kernel's random source; it does not depend on a seed.
 pub(crate) fn new_id() -> Uuid {
     let mut bytes = [0; 16];
-    getrandom(&mut bytes, GetRandomFlags::empty()).expect("the kernel has random bytes");
+    getrandom(&mut bytes, GetRandomFlags::empty()).expect("getrandom failed");
     Uuid::from_random(bytes)
 }
 

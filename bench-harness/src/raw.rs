@@ -1,4 +1,5 @@
-//! The physical limit: what disk and network give to a bare io_uring loop, with no broker in between.
+//! The `raw` command: measures the hardware limits of disk and network with a bare io_uring loop and no
+//! broker.
 
 use std::path::{Path, PathBuf};
 
@@ -22,11 +23,11 @@ pub(crate) struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Writes past the page cache: sizes by depths, flushed or not, into new and into written space
+    /// Measure direct I/O writes by size and queue depth, with and without sync, appending and overwriting
     Disk(disk::Args),
-    /// Requests that come back as they are, over TCP
+    /// Measure TCP echo round trips
     Echo(echo::Args),
-    /// Paced appends over many partitions with group commit, and the peak: the floor for a broker that fsyncs
+    /// Measure paced and peak appends to many files with group commit: the baseline for a broker that fsyncs
     Floor(floor::Args),
 }
 
@@ -38,7 +39,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
     }
 }
 
-/// A probe's results: what `--output` writes.
+/// The result file of a probe, written with `--output`.
 #[derive(Serialize)]
 struct Document<'a, R> {
     #[serde(flatten)]
@@ -46,7 +47,7 @@ struct Document<'a, R> {
     rows: &'a [R],
 }
 
-/// How long single operations took.
+/// Latency percentiles of individual operations.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Times {
     pub(crate) count: u64,
@@ -65,8 +66,9 @@ impl Times {
 }
 
 fn histogram() -> Histogram<u64> {
-    // With bounds: without, `saturating_record` would cut at the few nanoseconds that it begins with.
-    Histogram::new_with_bounds(1, HOUR_NS, 3).expect("three digits and an hour are allowed")
+    // Without explicit bounds, `saturating_record` would clamp values to the initial range of a few
+    // nanoseconds.
+    Histogram::new_with_bounds(1, HOUR_NS, 3).expect("the histogram bounds are valid")
 }
 
 fn write_document<R: Serialize>(

@@ -1,7 +1,8 @@
-//! How long until a broker serves: with nothing on disk, and after it was killed under load with much on disk.
+//! The `recovery` command: measures the time until a broker serves, both with no data and after it was killed
+//! under load.
 //!
-//! A kill ends the process, not the machine: what the broker has handed to the operating system is still there. What
-//! was acknowledged must be, too, and is counted.
+//! A kill stops the process, not the host, so data in the page cache survives. All acknowledged records must
+//! survive too; lost ones are counted.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -30,19 +31,19 @@ use crate::target::{Limits, Running, Target};
   millstream-bench recovery --target millstream --target kafka
   millstream-bench recovery --target kafka --gib 10 --partitions 100 --cold --scratch /mnt/nvme")]
 pub(crate) struct Args {
-    /// What to measure, as in `compare`; may be given several times
+    /// Target to measure, as in `compare`; may be repeated
     #[arg(long = "target", short, required = true, value_name = "TARGET")]
     targets: Vec<String>,
-    /// What is on disk when the broker is killed
+    /// Amount of data to write before the broker is killed
     #[arg(long, default_value_t = 1.0, value_name = "GIB")]
     gib: f64,
-    /// That it is spread over
+    /// Number of partitions to spread the data over
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(i32).range(1..=10_000))]
     partitions: i32,
-    /// Times that each target is started, filled, killed and started again
+    /// Number of times each target is started, filled, killed and restarted
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
-    /// Empty the page cache before the start after the kill, as after a reboot (needs root)
+    /// Drop the page cache before the restart, as after a reboot (requires root)
     #[arg(long)]
     cold: bool,
     #[command(flatten)]
@@ -52,10 +53,10 @@ pub(crate) struct Args {
 pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     let targets = Target::parse_all(&args.targets)?;
     if !(args.gib > 0.0 && args.gib <= 16_384.0) {
-        return Err(Failure::usage("--gib: more than 0 and at most 16384 is asked"));
+        return Err(Failure::usage("--gib must be greater than 0 and at most 16384"));
     }
     if let Some(target) = targets.iter().find(|target| target.file.start.is_none()) {
-        return Err(Failure::usage(format!("{}: what was not started here is not killed", target.label)));
+        return Err(Failure::usage(format!("{}: recovery cannot kill an external broker; use a target with a [start] section", target.label)));
     }
     targets.iter().try_for_each(Target::check_fresh)?;
     targets.iter().try_for_each(Target::check_installed)?;
@@ -89,7 +90,7 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     judge(&documents)
 }
 
-/// What `recovery-TARGET.json` has.
+/// The contents of `recovery-TARGET.json`.
 #[derive(Serialize)]
 struct Document {
     #[serde(flatten)]
@@ -99,11 +100,11 @@ struct Document {
     partitions: i32,
     cold: bool,
     rounds: Vec<Times>,
-    /// Rounds that could not be finished.
+    /// The errors of rounds that failed.
     troubles: Vec<String>,
 }
 
-/// One round. Times are from the start of the process.
+/// The results of one round. Times count from the start of the broker's process.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 struct Times {
     empty_answer_ms: f64,
@@ -111,11 +112,11 @@ struct Times {
     filled_bytes: u64,
     fill_mib_per_s: f64,
     killed_answer_ms: f64,
-    /// One of the partitions takes records again.
+    /// Until the first partition acknowledges a record.
     killed_first_ack_ms: f64,
-    /// All of them do.
+    /// Until all partitions have acknowledged a record.
     killed_all_ack_ms: f64,
-    /// Records that had been acknowledged and are not there any more.
+    /// Acknowledged records that are missing after the restart.
     lost: u64,
 }
 
@@ -155,7 +156,7 @@ fn measure(
     let began = Instant::now();
     times.filled_bytes = load.wait_for((args.gib * GIB) as u64).map_err(failed)?;
     times.fill_mib_per_s = times.filled_bytes as f64 / began.elapsed().as_secs_f64() / MIB;
-    // Under load: the filler goes on until its connection is gone.
+    // Kill under load: the filler keeps writing until its connection closes.
     running.kill()?;
     let ends = load.acknowledged_ends();
     if args.cold {
@@ -170,7 +171,7 @@ fn measure(
         if times.killed_first_ack_ms == 0.0 {
             times.killed_first_ack_ms = began.elapsed().as_secs_f64() * 1e3;
         }
-        // What is appended now comes after all that survived.
+        // The new record's offset shows how many records survived.
         times.lost += u64::try_from(ends[partition as usize] - base_offset).unwrap_or(0);
     });
     all.map_err(failed)?;
@@ -178,7 +179,7 @@ fn measure(
     if let Err(failure) = running.stop() {
         eprintln!("warning: {failure}");
     }
-    eprintln!("  first acknowledged {:.0} ms after the kill", times.killed_first_ack_ms);
+    eprintln!("  first acknowledgement {:.0} ms after the restart", times.killed_first_ack_ms);
     Ok((facts, times))
 }
 
@@ -186,7 +187,8 @@ fn start_up_ms(running: &Running) -> f64 {
     running.facts().start_up_us.unwrap_or(0) as f64 / 1e3
 }
 
-/// Appends a record to each partition, again and again until it is taken, and says where it is.
+/// Produces one record to each partition, retrying until it is acknowledged. Calls `on_ack` with the
+/// partition and offset.
 fn first_acks(bootstrap: &str, partitions: i32, mut taken: impl FnMut(i32, i64)) -> io::Result<()> {
     let batch = batch(1)?;
     let began = Instant::now();
@@ -201,7 +203,7 @@ fn first_acks(bootstrap: &str, partitions: i32, mut taken: impl FnMut(i32, i64))
                 Err(error) => {
                     last = Some(error);
                     left.push(partition);
-                    // Answers that are still to come are another connection's now.
+                    // Reconnect, so that a late response is not mistaken for the next request's.
                     wire = Wire::connect(bootstrap, PATIENCE)?;
                 }
             }
@@ -215,7 +217,7 @@ fn first_acks(bootstrap: &str, partitions: i32, mut taken: impl FnMut(i32, i64))
     }
 }
 
-/// Writes as fast as it is taken until its connection ends.
+/// A thread that produces at maximum rate until its connection fails.
 struct Filler {
     bytes: Arc<AtomicU64>,
     thread: thread::JoinHandle<Filled>,
@@ -258,7 +260,7 @@ impl Filler {
         Ok(Self { bytes, thread })
     }
 
-    /// Until so much is acknowledged. Says how much it was.
+    /// Waits until `bytes` have been acknowledged, and returns the actual number.
     fn wait_for(&self, bytes: u64) -> io::Result<u64> {
         let (mut last, mut last_at) = (0, Instant::now());
         loop {
@@ -270,7 +272,7 @@ impl Filler {
                 (last, last_at) = (now, Instant::now());
             }
             if self.thread.is_finished() || last_at.elapsed() > PATIENCE {
-                return Err(io::Error::other(format!("filling it ended after {now} bytes of {bytes}")));
+                return Err(io::Error::other(format!("filling the broker stopped after {now} of {bytes} bytes")));
             }
             thread::sleep(Duration::from_millis(1));
         }
@@ -283,7 +285,7 @@ impl Filler {
     }
 }
 
-/// So many records of a KiB, of what no codec could make smaller.
+/// Builds a batch of incompressible 1 KiB records.
 fn batch(records: i32) -> io::Result<Bytes> {
     let mut batch = BatchBuilder::new(BatchHeader::default());
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
@@ -308,10 +310,10 @@ fn drop_caches() -> io::Result<()> {
 fn markdown(documents: &[Document]) -> String {
     type Of = fn(&Times) -> f64;
     let rows: [(&str, &str, Of); 7] = [
-        ("empty: first answer", "ms", |times| times.empty_answer_ms),
+        ("empty: first response", "ms", |times| times.empty_answer_ms),
         ("empty: first record acknowledged", "ms", |times| times.empty_first_ack_ms),
         ("filled at", "MiB/s", |times| times.fill_mib_per_s),
-        ("killed: first answer", "ms", |times| times.killed_answer_ms),
+        ("killed: first response", "ms", |times| times.killed_answer_ms),
         ("killed: first record acknowledged", "ms", |times| times.killed_first_ack_ms),
         ("killed: a record acknowledged in each partition", "ms", |times| times.killed_all_ack_ms),
         ("acknowledged and lost, at most", "records", |times| times.lost as f64),
@@ -332,7 +334,7 @@ fn markdown(documents: &[Document]) -> String {
     if let Some(document) = documents.first() {
         let cold = if document.cold { ", page cache emptied after the kill" } else { "" };
         let (gib, partitions) = (document.gib, document.partitions);
-        let _ = write!(text, "\n\nMedian [least … greatest]; {gib} GiB in {partitions} partitions{cold}.\n");
+        let _ = write!(text, "\n\nMedian [min … max]; {gib} GiB in {partitions} partitions{cold}.\n");
     }
     for document in documents {
         for trouble in &document.troubles {
@@ -354,10 +356,10 @@ fn judge(documents: &[Document]) -> Result<(), Failure> {
 
 const TOPIC: &str = "millstream-bench-recovery";
 const RECORD_BYTES: usize = 1024;
-/// Below a MiB, which is the most that brokers take in one batch unless told otherwise.
+/// Keeps a batch below 1 MiB, the brokers' default size limit.
 const BATCH_RECORDS: i32 = 512;
 const IN_FLIGHT: u32 = 8;
-/// Also that of a broker that goes through its logs before it takes records.
+/// Long enough for a broker that scans its logs before it accepts records.
 const PATIENCE: Duration = Duration::from_secs(600);
 const MIB: f64 = 1_048_576.0;
 const GIB: f64 = 1_073_741_824.0;

@@ -1,7 +1,7 @@
-//! `report`: result files as one page that needs nothing else, as Markdown, as CSV, or as one picture.
+//! The `report` command: renders result files as a self-contained HTML page, Markdown, CSV or an SVG plot.
 //!
-//! What may not be used is shown, marked, and kept out of medians and plots. Runs of different machines or workloads
-//! never share a plot.
+//! Invalid runs are listed and marked, but excluded from medians and plots. Runs from different hosts or
+//! workloads never share a plot.
 
 mod answer;
 mod csv;
@@ -33,33 +33,34 @@ use recovery::Recovery;
 use run::Run;
 use section::Machine;
 
-/// Turn result files into a page, Markdown, CSV, or a picture.
+/// Render result files as HTML, Markdown, CSV or an SVG plot.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Result files of `run`, `compare`, `sweep`, `partitions`, `recovery`, `groups` and `raw`; a folder stands for the .json files in it.
+    /// Result files of `run`, `compare`, `sweep`, `partitions`, `recovery`, `groups` and `raw`; for a
+    /// directory, all .json files in it.
     #[arg(required = true)]
     files: Vec<PathBuf>,
-    /// Where to write: .html, .md, .csv, or .svg for the first plot alone.
+    /// Output file: .html, .md, .csv, or .svg for the first plot only.
     #[arg(long, short)]
     output: PathBuf,
 }
 
-/// All that a report is made of.
+/// The results in a report, grouped by host.
 #[derive(Debug, Default)]
 struct Report {
     machines: Vec<Machine>,
-    /// Files that are no results of runs, and why.
+    /// The files that were skipped, each with the reason.
     left_out: Vec<String>,
 }
 
-/// One file.
+/// One parsed result file.
 enum Document {
     Run(Box<Run>),
     Probe(Box<Probe>),
     Recovery(Box<Recovery>),
     Groups(Box<Groups>),
     Partitions(Box<PartitionSweep>),
-    /// What `compare` and `sweep` made of runs, which have files of their own.
+    /// A summary written by `compare` or `sweep`. It is ignored, because its runs have their own files.
     Summary,
 }
 
@@ -95,7 +96,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
         Some("svg") => html::picture,
         _ => {
             return Err(Failure::usage(format!(
-                "{}: ends in none of .html, .md, .csv, .svg",
+                "{}: the output file must end in .html, .md, .csv or .svg",
                 args.output.display()
             )));
         }
@@ -108,18 +109,18 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
     }
     let report = Report::of(&texts);
     for line in &report.left_out {
-        eprintln!("left out: {line}");
+        eprintln!("skipped: {line}");
     }
     if report.machines.is_empty() {
         return Err(Failure::usage("none of the files is the result of a run"));
     }
-    let text = render(&report).ok_or_else(|| Failure::usage("nothing here makes a plot"))?;
+    let text = render(&report).ok_or_else(|| Failure::usage("these results contain nothing to plot"))?;
     fs::write(&args.output, text)
         .map_err(|error| Failure::failed(format!("{}: {error}", args.output.display())))
 }
 
 impl Report {
-    /// From files' names and texts, in the order given.
+    /// Builds a report from (path, contents) pairs, in the given order.
     fn of(texts: &[(String, String)]) -> Self {
         let (mut runs, mut loads, mut probes, mut recoveries) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
@@ -143,7 +144,7 @@ impl Report {
             match machines.iter_mut().find(|machine| machine.facts.as_ref().is_some_and(|it| probe.is_of(it)))
             {
                 Some(machine) => machine.probes.push(probe),
-                None => left_out.push(format!("{}: a probe of a machine that has no runs here", probe.file)),
+                None => left_out.push(format!("{}: the report has no runs from this probe's host", probe.file)),
             }
         }
         for recovery in recoveries {
@@ -152,7 +153,7 @@ impl Report {
                 .find(|machine| machine.facts.as_ref().is_some_and(|it| recovery.is_of(it)))
             {
                 Some(machine) => machine.recoveries.push(recovery),
-                None => left_out.push(format!("{}: of a machine that has no runs here", recovery.file)),
+                None => left_out.push(format!("{}: the report has no runs from this host", recovery.file)),
             }
         }
         Self { machines, left_out }

@@ -1,7 +1,6 @@
-//! What a run found: the result file, one JSON document a run. Units are in the names.
+//! The result file: one JSON document per run. Field names include their units.
 //!
-//! A reader takes documents of its own `format` and refuses others; a new field that may be missing is no new
-//! format.
+//! Readers reject documents of another `format`. Adding an optional field does not change the format.
 
 use serde::{Deserialize, Serialize};
 
@@ -13,37 +12,37 @@ pub(crate) const FORMAT: u32 = 1;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct RunResult {
     pub(crate) format: u32,
-    /// The harness's own version.
+    /// The version of `millstream-bench`.
     pub(crate) harness: String,
     pub(crate) command: Vec<String>,
-    /// Wall clock, UTC.
+    /// The start time, in milliseconds since the Unix epoch.
     pub(crate) began_ms: i64,
     pub(crate) outcome: Outcome,
     pub(crate) target: TargetFacts,
     pub(crate) workload: Workload,
     pub(crate) machine: serde_json::Value,
     pub(crate) records: Accounts,
-    /// None if records were lost: what was not delivered has no latency.
+    /// `None` if records were lost or corrupt, because their latency is unknown.
     pub(crate) latency: Option<Latencies>,
     pub(crate) seconds: Vec<Second>,
     pub(crate) generator: Generator,
-    /// What all CPUs of the generator's machine did over the measured time. None where the kernel does not say.
+    /// The CPU utilization of the load generator's host in the measurement window; `None` if unavailable.
     #[serde(default)]
     pub(crate) all_cpus: Option<Busy>,
-    /// None if the broker's process is not on this machine or not known.
+    /// `None` if the broker's process is on another host or unknown.
     pub(crate) broker: Option<BrokerCost>,
 }
 
-/// Whether the figures may be used.
+/// Whether the run is valid.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub(crate) enum Outcome {
     Valid,
-    /// The generator fell behind its own schedule, or the like.
+    /// For example, the load generator fell behind its schedule or records were lost.
     Invalid {
         why: String,
     },
-    /// It ended early; what there is was kept.
+    /// The run stopped early; the partial results are kept.
     Incomplete {
         why: String,
     },
@@ -60,78 +59,78 @@ pub(crate) struct TargetFacts {
     pub(crate) fsync: Option<String>,
     #[serde(default)]
     pub(crate) pid: Option<u32>,
-    /// From the start of its process to its first answer.
+    /// The time from the start of the broker's process to its first response.
     #[serde(default)]
     pub(crate) start_up_us: Option<u64>,
-    /// What it may use of the machine.
+    /// The broker's resource limits.
     #[serde(default)]
     pub(crate) limits: Vec<Limit>,
 }
 
 impl TargetFacts {
-    /// In enough words that two of the same name differ.
+    /// The name, version and fsync policy, which distinguish targets of the same name.
     pub(crate) fn title(&self) -> String {
         let version = self.version.as_deref().map(|it| format!(" {it}")).unwrap_or_default();
         let fsync = self.fsync.as_deref().unwrap_or("unknown");
         format!("{}{version}, fsync: {fsync}", self.name())
     }
 
-    /// By its address, if nobody gave it a name.
+    /// The target's name, or its address if it has none.
     pub(crate) fn name(&self) -> &str {
         if self.name.is_empty() { &self.bootstrap } else { &self.name }
     }
 }
 
-/// One limit, as asked for, and what became of it.
+/// A requested resource limit, and how it was enforced.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Limit {
     /// `cpus`, `memory`, `open-files`.
     pub(crate) of: String,
     pub(crate) asked: String,
-    /// How it is enforced; None if it is not.
+    /// The enforcement mechanism; `None` if the limit is not enforced.
     pub(crate) applied: Option<String>,
 }
 
-/// Each record is accounted for: counts are of the whole run, warm-up and backlog included, and so that
-/// `sent = acked + failed`. What is divided by measured time is counted apart, by when it happened.
+/// Record counts for the entire run, including warm-up and backlog, with `sent = acked + failed`. Rates use
+/// the separate `measured_*` counts of events within the measurement window.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Accounts {
     pub(crate) sent: u64,
     pub(crate) acked: u64,
-    /// Refused or timed out for good.
+    /// Records that were rejected or timed out, with no further retry.
     pub(crate) failed: u64,
-    /// Sent more than once: the answer was an error that passes, or none.
+    /// Records that were resent after a retriable error or a missing response.
     #[serde(default)]
     pub(crate) retried: u64,
-    /// First deliveries, by all consumers.
+    /// First deliveries, summed over all consumers.
     pub(crate) delivered: u64,
     pub(crate) lost: u64,
     pub(crate) duplicated: u64,
     pub(crate) reordered: u64,
     pub(crate) corrupted: u64,
-    /// Over the measured time, warm-up not counted.
+    /// Rates in the measurement window, which excludes the warm-up.
     pub(crate) acked_per_s: f64,
     pub(crate) acked_mib_per_s: f64,
     pub(crate) delivered_per_s: f64,
-    /// Acknowledged within the measured time.
+    /// Records acknowledged in the measurement window.
     #[serde(default)]
     pub(crate) measured_acked: u64,
-    /// Of keys and values acknowledged within the measured time.
+    /// Key and value bytes acknowledged in the measurement window.
     #[serde(default)]
     pub(crate) measured_acked_bytes: u64,
-    /// First deliveries within the measured time.
+    /// First deliveries in the measurement window.
     #[serde(default)]
     pub(crate) measured_delivered: u64,
-    /// Whether the page cache was emptied before consumers began. None where that was not asked.
+    /// Whether the page cache was dropped before the consumers started; `None` if that was not requested.
     #[serde(default)]
     pub(crate) is_cold: Option<bool>,
-    /// Where something went wrong.
+    /// The partitions that had faults.
     #[serde(default)]
     pub(crate) by_partition: Vec<PartitionAccounts>,
 }
 
 impl RunResult {
-    /// Deliveries a second in the seconds until consumers had caught up with a backlog. None where there was none.
+    /// The delivery rate until the consumers had caught up with the backlog; `None` without a backlog.
     pub(crate) fn caught_up_per_s(&self) -> Option<f64> {
         let consume = &self.workload.consume;
         let readers = u64::from(if consume.group.is_some() { consume.groups } else { consume.consumers });
@@ -140,7 +139,7 @@ impl RunResult {
         for second in &self.seconds {
             seconds += 1;
             delivered += second.delivered;
-            // What came within the last second is under way.
+            // Records produced in the current second count as in flight, not as backlog.
             if delivered >= there {
                 break;
             }
@@ -149,13 +148,14 @@ impl RunResult {
         (consume.backlog_records > 0 && seconds > 0).then(|| delivered as f64 / f64::from(seconds))
     }
 
-    /// Why records may have come out of order, if that is known: without idempotence a record that has to be sent again comes
-    /// after those that were under way with it. Kafka's own producer does the same.
+    /// Explains reordered records if the likely cause is known: without idempotence, a retried record ends up
+    /// behind those that were in flight with it. Kafka's own producer behaves the same.
     pub(crate) fn why_reordered(&self) -> &'static str {
         let produce = &self.workload.produce;
         let may_overtake = !produce.idempotent && produce.in_flight > 1 && self.records.retried > 0;
         if self.records.reordered > 0 && may_overtake {
-            " (sent again, after those that were under way with them: what producers do that are not idempotent)"
+            " (retries were overtaken by later requests in flight, as expected of producers that are not \
+             idempotent)"
         } else {
             ""
         }
@@ -172,7 +172,7 @@ pub(crate) struct PartitionAccounts {
     pub(crate) corrupted: u64,
 }
 
-/// Counted from when a record should have been sent.
+/// Latencies, measured from each record's scheduled send time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Latencies {
     pub(crate) ack: Percentiles,
@@ -191,11 +191,11 @@ pub(crate) struct Percentiles {
     pub(crate) p99_9_us: f64,
     pub(crate) p99_99_us: f64,
     pub(crate) max_us: f64,
-    /// All of it: an HdrHistogram in nanoseconds, V2 deflated, base64, as in a line of an .hlog file.
+    /// The full HdrHistogram in nanoseconds: compressed V2 format in base64, as in an .hlog file.
     pub(crate) histogram: String,
 }
 
-/// One second of the measured time.
+/// The statistics of one second of the measurement window.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Second {
     pub(crate) at_s: f64,
@@ -208,11 +208,11 @@ pub(crate) struct Second {
     pub(crate) end_to_end_p50_us: f64,
     pub(crate) end_to_end_p99_us: f64,
     pub(crate) end_to_end_max_us: f64,
-    /// How late the generator itself was, at worst.
+    /// The load generator's maximum lag.
     pub(crate) lag_max_us: f64,
 }
 
-/// What the load cost its generator, and how well it kept its schedule.
+/// The load generator's CPU usage and lag.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Generator {
     pub(crate) client: String,
@@ -220,23 +220,25 @@ pub(crate) struct Generator {
     pub(crate) user_s: f64,
     pub(crate) system_s: f64,
     pub(crate) records_per_cpu_s: f64,
-    /// From when a record should have been handed to the client to when it was.
+    /// The delay from a record's scheduled send time until it was submitted to the client.
     pub(crate) lag: Option<Percentiles>,
-    /// So long at most may consumers have kept a record waiting: until they asked for it, and until they took it in.
+    /// An upper bound on the delay that consumers added, by fetching late and by reading responses late.
     #[serde(default)]
     pub(crate) reading_lag: Option<Percentiles>,
-    /// Seconds of the measured time in which consumers had no time left, and left records behind at the broker.
+    /// Seconds of the measurement window in which consumers were saturated and left records unread on the
+    /// broker.
     #[serde(default)]
     pub(crate) overrun_s: u64,
-    /// Of producing threads that keep a schedule: they go before the broker on a CPU that both want, where they may.
+    /// The nice value of the sender threads. With a schedule, they take priority over a broker on the same
+    /// CPU, if permitted.
     #[serde(default)]
     pub(crate) nice: i32,
-    /// The run is invalid for no other reason than the generator's lateness, which its latencies include.
+    /// The run is invalid only because of the generator's lag, which its latencies include.
     #[serde(default)]
     pub(crate) is_only_late: bool,
 }
 
-/// What the load cost the broker's process, from /proc, over the measured time.
+/// The resource usage of the broker's process in the measurement window, from /proc.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct BrokerCost {
     pub(crate) user_s: f64,
@@ -246,15 +248,15 @@ pub(crate) struct BrokerCost {
     pub(crate) context_switches: u64,
     pub(crate) resident_bytes: u64,
     pub(crate) peak_resident_bytes: u64,
-    /// Handed to the device by the process; None where the kernel does not say.
+    /// The process's `write_bytes`; `None` if the kernel does not report it.
     pub(crate) device_written_bytes: Option<u64>,
-    /// `device_written_bytes` for each byte acknowledged.
+    /// `device_written_bytes` per acknowledged byte.
     pub(crate) write_amplification: Option<f64>,
-    /// What the disk under the data directory was given from before the load until all of it was synced, warm-up
-    /// included, by whomever: with the file system's journal, without what was never written back.
+    /// Bytes written to the data directory's disk by any process, from before the warm-up until the final
+    /// sync. Includes the file system's journal; excludes data that was never written back.
     #[serde(default)]
     pub(crate) disk_written_bytes: Option<u64>,
-    /// `disk_written_bytes` for each byte acknowledged in that time.
+    /// `disk_written_bytes` per byte acknowledged in that time.
     #[serde(default)]
     pub(crate) disk_write_amplification: Option<f64>,
 }

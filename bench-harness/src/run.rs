@@ -1,4 +1,4 @@
-//! `millstream-bench run`: one workload on one broker.
+//! The `run` command: runs one workload against a running broker.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,49 +17,50 @@ use crate::workload::{self, Workload};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A workload file, or the name of one that comes with the program
+    /// A workload file, or the name of a built-in workload
     workload: String,
-    /// A broker to start from; several are separated by commas
+    /// Bootstrap servers, separated by commas
     #[arg(short, long, value_name = "HOST:PORT")]
     bootstrap: String,
-    /// Records a second, instead of what the workload says
+    /// Records per second; overrides the workload
     #[arg(long, value_name = "N")]
     rate: Option<f64>,
-    /// How long to measure, as in 10s, 500ms or 2m, instead of what the workload says
+    /// How long to measure, as in 10s, 500ms or 2m; overrides the workload
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     duration: Option<f64>,
-    /// How long to warm up, instead of what the workload says
+    /// Warm-up time before the measurement; overrides the workload
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     warm_up: Option<f64>,
-    /// Of arrivals, keys and contents, instead of what the workload says
+    /// Random seed for arrivals, keys and payloads; overrides the workload
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
-    /// Threads for producers, and as many for consumers
+    /// Number of producer threads, and of consumer threads
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     threads: Option<u16>,
-    /// Do not sleep between records: each of the generator's producing threads takes a whole CPU, and is on time to some
-    /// microseconds. For machines with CPUs to spare
+    /// Busy-wait between records. Each producer thread uses a full CPU and keeps its schedule to within
+    /// microseconds; for hosts with spare CPUs
     #[arg(long)]
     spin: bool,
-    /// Whose client to use: results must not depend on it
+    /// Kafka client that generates the load; results should not depend on it
     #[arg(long, value_enum, default_value = "own")]
     client: Client,
-    /// Write the result here, as JSON
+    /// Write the result to this file as JSON
     #[arg(short, long, value_name = "FILE.json")]
     output: Option<PathBuf>,
-    /// Outlast restarts of the broker, read everything again in the end and tell what was acknowledged and is gone
+    /// Survive broker restarts, read all records back at the end, and report acknowledged records that are
+    /// missing
     #[arg(long)]
     verify: bool,
-    /// How long the broker may be out of reach before the run is given up
+    /// How long the broker may be unreachable before the run is aborted
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     patience: Option<f64>,
-    /// The broker's process on this machine, or several of a cluster: what the run cost them goes into the result
+    /// Process IDs of the brokers on this host, to record their CPU and memory usage
     #[arg(long, value_name = "N,...", value_delimiter = ',')]
     pid: Vec<u32>,
-    /// The broker's data directory on this machine: its disk is described, and what is written to it counted
+    /// The broker's data directory on this host, to describe its disk and count the bytes written to it
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Write every second's latencies here, as an HdrHistogram log
+    /// Write per-second latency histograms to this file, as an HdrHistogram log
     #[arg(long, value_name = "FILE.hlog")]
     hlog: Option<PathBuf>,
 }
@@ -90,7 +91,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
         error => Failure::failed(error.to_string()),
     })?;
     let watch = watching.watch;
-    // Its bar is taken away before anything else is printed.
+    // Clear the progress bar before printing anything else.
     drop(live);
     result.broker = watch.and_then(|watch| watch.end(&result.records));
     result.machine = machine::facts(args.data_dir.as_deref());
@@ -163,13 +164,13 @@ fn summary(result: &RunResult) -> String {
     );
     text += &match &result.broker {
         Some(cost) => format!(
-            "broker      {:.2} s user, {:.2} s system, {:.2} µs a record, {:.0} MiB resident at most\n",
+            "broker      {:.2} s user, {:.2} s system, {:.2} µs per record, {:.0} MiB peak resident\n",
             cost.user_s,
             cost.system_s,
             cost.cpu_us_per_record,
             cost.peak_resident_bytes as f64 / f64::from(1 << 20)
         ),
-        None => "broker      what it cost is not known: --pid says which process it is\n".to_owned(),
+        None => "broker      resource usage not measured; pass --pid to measure it\n".to_owned(),
     };
     text += &result.all_cpus.map_or_else(String::new, |cpus| {
         format!("all CPUs    {:.0} % busy, {:.1} % stolen\n", cpus.busy * 100.0, cpus.steal * 100.0)

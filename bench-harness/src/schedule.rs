@@ -1,21 +1,22 @@
-//! When records are to be sent. Decided before anything is sent and without looking at the broker: that is what keeps
-//! a slow answer from making the next question late (coordinated omission).
+//! The send schedule of an open-loop load. It is independent of the broker's responses, so a slow response
+//! cannot delay the next request. This avoids coordinated omission.
 
 use crate::clock::NS_PER_S;
 use crate::random::Random;
 use crate::workload::{Arrivals, Burst};
 
-/// One thread's part of the arrivals of a run.
+/// One thread's share of a run's arrivals.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Part {
-    /// Records a second of this part.
+    /// Records per second of this share.
     pub(crate) rate: f64,
-    /// Which part, of how many: parts of a fixed rate interleave, so that together they are a fixed rate again.
+    /// This share's index among `parts`. Shares of a fixed rate are interleaved, so that together they are
+    /// evenly spaced.
     pub(crate) index: u64,
     pub(crate) parts: u64,
 }
 
-/// An endless, rising sequence of instants.
+/// An infinite, ascending sequence of send times.
 #[derive(Clone, Debug)]
 pub(crate) struct Schedule {
     pace: Pace,
@@ -32,11 +33,11 @@ enum Pace {
 }
 
 impl Schedule {
-    /// None where records have no schedule: the broker sets the pace.
+    /// Returns `None` for arrival modes in which the broker sets the pace.
     pub(crate) fn new(arrivals: Arrivals, part: Part, burst: Option<Burst>, seed: u64) -> Option<Self> {
         let pace = match arrivals {
             Arrivals::Fixed => Pace::Even { sent: 0, phase: part.index as f64 / part.parts as f64 },
-            // Independent Poisson processes together are one.
+            // The sum of independent Poisson processes is a Poisson process.
             Arrivals::Poisson => Pace::Poisson { random: Random::stream(seed, part.index), at_s: 0.0 },
             Arrivals::Closed | Arrivals::Max => return None,
         };
@@ -48,13 +49,13 @@ impl Schedule {
         self.next_ns = self.step();
     }
 
-    /// When the next record is due; never before `begin`.
+    /// When the next record is due; `i64::MAX` before `start`.
     #[inline]
     pub(crate) fn next_ns(&self) -> i64 {
         self.next_ns
     }
 
-    /// Goes on to the one after it.
+    /// Advances to the following record.
     #[inline]
     pub(crate) fn advance(&mut self) {
         self.next_ns = self.step();
@@ -62,7 +63,8 @@ impl Schedule {
 
     fn step(&mut self) -> i64 {
         let offset_s = match &mut self.pace {
-            // From the count, not from the last instant: no error adds up.
+            // Compute from the count rather than the previous time, so that rounding errors do not
+            // accumulate.
             Pace::Even { sent, phase } => {
                 let offset_s = (*sent as f64 + *phase) / self.rate;
                 *sent += 1;
@@ -78,7 +80,7 @@ impl Schedule {
     }
 }
 
-/// Where an instant of the even schedule lies in one with bursts.
+/// Maps a time in the steady schedule to the schedule with bursts.
 fn squeezed(at_s: f64, burst: Burst) -> f64 {
     let period = (at_s / burst.every_s).floor() * burst.every_s;
     period + (at_s - period) * burst.lasts_s / burst.every_s
@@ -122,7 +124,7 @@ mod tests {
         let mean = gaps.iter().sum::<f64>() / gaps.len() as f64;
         let variance = gaps.iter().map(|gap| (gap - mean).powi(2)).sum::<f64>() / gaps.len() as f64;
         assert!((mean / 1e6 - 1.0).abs() < 0.01, "mean gap {mean} ns");
-        assert!((variance.sqrt() / mean - 1.0).abs() < 0.02, "an exponential's deviation is its mean");
+        assert!((variance.sqrt() / mean - 1.0).abs() < 0.02, "the standard deviation of an exponential distribution equals its mean");
         assert!(gaps.iter().all(|gap| *gap >= 0.0));
     }
 

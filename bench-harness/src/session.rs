@@ -1,4 +1,5 @@
-//! Where a command that starts brokers has its results and the brokers' data, and what it does between runs.
+//! A session of a command that starts brokers: its result and scratch directories, and the steps between
+//! runs.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -15,37 +16,37 @@ use crate::failure::Failure;
 use crate::number::seconds;
 use crate::target::{Limits, Place, Running, Target};
 
-/// What commands that start brokers have in common.
+/// Arguments shared by the commands that start brokers.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Grounds {
-    /// Folder for the results, made if it is not there; one named after the command and the time if not said
+    /// Directory for the results, created if missing; defaults to one named after the command and the time
     #[arg(long, short, value_name = "DIR")]
     output: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) site: Site,
 }
 
-/// Where brokers are started, and what they may use.
+/// Arguments for the brokers' data location and resource limits.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Site {
-    /// Folder on the disk to measure, for the brokers' data; beside the results if not said
+    /// Directory for the brokers' data, on the disk to measure; defaults to a subdirectory of the results
     #[arg(long, value_name = "DIR")]
     scratch: Option<PathBuf>,
-    /// Rest before each start, after everything was written back
+    /// Pause before each broker start, after syncing all file systems
     #[arg(long, value_parser = seconds, default_value = "2s", value_name = "TIME")]
     settle: f64,
     #[command(flatten)]
     pub(crate) limits: Limits,
 }
 
-/// Where runs have their files, and what they have in common.
+/// The directories and settings shared by all runs of one command.
 pub(crate) struct Session {
     pub(crate) output: PathBuf,
     scratch: PathBuf,
     settle: Duration,
     machine: serde_json::Value,
     limits: Limits,
-    /// Brokers that were run in, between their runs; by label.
+    /// Warmed-up brokers (`run-in`) that are kept between runs, by label.
     kept: RefCell<BTreeMap<String, Running>>,
 }
 
@@ -58,7 +59,7 @@ impl Grounds {
 }
 
 impl Site {
-    /// With results and logs in this folder.
+    /// Opens a session that writes results and logs to `output`.
     pub(crate) fn session(&self, output: &Path) -> Result<Session, Failure> {
         let failed = |error| Failure::failed(format!("{}: {error}", output.display()));
         fs::create_dir_all(output).map_err(failed)?;
@@ -68,7 +69,8 @@ impl Site {
         if is_in_memory(&scratch) {
             let scratch = scratch.display();
             eprintln!(
-                "warning: {scratch} is in memory, not on a disk: no flush of it costs anything; see --scratch"
+                "warning: {scratch} is in memory, not on a disk, so fsync costs nothing; choose another \
+                 directory with --scratch"
             );
         }
         let machine = crate::machine::facts(Some(&scratch));
@@ -83,7 +85,7 @@ impl Site {
         })
     }
 
-    /// Whether the command line names a place or a limit.
+    /// Whether the command line sets a scratch directory or a limit.
     pub(crate) fn says_something(&self) -> bool {
         self.scratch.is_some() || self.limits != Limits::default()
     }
@@ -94,25 +96,25 @@ impl Session {
         &self.machine
     }
 
-    /// Those of the command line.
+    /// The limits from the command line.
     pub(crate) fn limits(&self) -> &Limits {
         &self.limits
     }
 
-    /// A fresh broker; `name` is that of its log.
+    /// Starts a fresh broker that logs to `NAME.log`.
     pub(crate) fn start(&self, target: &Target, limits: &Limits, name: &str) -> Result<Running, Failure> {
         self.settle();
         let place = Place { scratch: self.scratch.clone(), log: self.output.join(format!("{name}.log")) };
         Running::start(target, limits, &place)
     }
 
-    /// What the run before has left in the page cache is written now, not beside the next run.
+    /// Syncs and pauses, so that the previous run's dirty pages are not written back during the next run.
     pub(crate) fn settle(&self) {
         rustix::fs::sync();
         thread::sleep(self.settle);
     }
 
-    /// A broker waits for its next run, until the session is closed.
+    /// Keeps a broker running for its next run, until the session is closed.
     pub(crate) fn keep(&self, running: Running) {
         self.kept.borrow_mut().insert(running.facts().name.clone(), running);
     }
@@ -125,28 +127,29 @@ impl Session {
         self.kept.borrow().values().flat_map(Running::pids).collect()
     }
 
-    /// Where the brokers' data is.
+    /// The directory for the brokers' data.
     pub(crate) fn scratch(&self) -> &Path {
         &self.scratch
     }
 
-    /// A document among the results, whole or not at all.
+    /// Atomically writes a JSON document to the result directory.
     pub(crate) fn write<T: Serialize>(&self, name: &str, document: &T) -> Result<PathBuf, Failure> {
         let path = self.output.join(name);
         write_json(&path, document).map(|()| path)
     }
 
-    /// Removes the folder of the data if it was made for this and nothing is in it.
+    /// Kills the kept brokers, and removes the scratch directory if it is inside the result directory and
+    /// empty.
     pub(crate) fn close(self) {
         drop(self.kept);
         if self.scratch.parent() == fs::canonicalize(&self.output).ok().as_deref() {
-            // Not empty: something could not be wiped, and was told.
+            // This fails if some data could not be deleted, which was already reported.
             let _ = fs::remove_dir(&self.scratch);
         }
     }
 }
 
-/// Whole or not at all; unless it is a pipe or a terminal, which take it as it comes.
+/// Writes JSON atomically by renaming a temporary file. Pipes and terminals are written directly.
 pub(crate) fn write_json<T: Serialize>(path: &Path, document: &T) -> Result<(), Failure> {
     let takes_all = fs::metadata(path).is_ok_and(|facts| !facts.is_file());
     let part = if takes_all { path.to_owned() } else { path.with_extension("json.part") };
@@ -158,7 +161,7 @@ pub(crate) fn write_json<T: Serialize>(path: &Path, document: &T) -> Result<(), 
     written.map_err(|error| Failure::failed(format!("{}: {error}", path.display())))
 }
 
-/// UTC, as 20260131-235959.
+/// The current UTC time, as in 20260131-235959.
 fn time_name() -> String {
     let seconds = clock::wall_ms() / 1000;
     let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
@@ -166,7 +169,7 @@ fn time_name() -> String {
     format!("{year:04}{month:02}{day:02}-{:02}{:02}{:02}", second / 3600, second / 60 % 60, second % 60)
 }
 
-/// Year, month and day so many days after 1970 began.
+/// Converts days since the Unix epoch to year, month and day.
 fn date(mut days: i64) -> (i64, i64, i64) {
     let is_leap = |year: i64| year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
     let mut year = 1970;
@@ -186,7 +189,7 @@ fn date(mut days: i64) -> (i64, i64, i64) {
     (year, month, days + 1)
 }
 
-/// A tmpfs or ramfs.
+/// Whether the directory is on a tmpfs or ramfs.
 fn is_in_memory(folder: &Path) -> bool {
     const TMPFS: u64 = 0x0102_1994;
     const RAMFS: u64 = 0x8584_58f6;
@@ -195,7 +198,7 @@ fn is_in_memory(folder: &Path) -> bool {
 
 #[cfg(test)]
 impl Session {
-    /// In a folder of a test's own.
+    /// A session in a test's own directory.
     pub(crate) fn of_test(output: &Path) -> Self {
         let (scratch, settle) = (output.join("scratch"), Duration::ZERO);
         let (machine, limits) = (serde_json::Value::Null, Limits::default());

@@ -1,4 +1,5 @@
-//! `start`: runs a target until told to stop, so that a JVM is warmed up once for several commands.
+//! The `start` command: runs a target until it is stopped, so that a JVM is warmed up once for several
+//! commands.
 
 use std::thread;
 use std::time::Duration;
@@ -17,7 +18,7 @@ Example:
   millstream-bench start kafka,fsync=os,label=kafka-default --scratch /mnt/nvme --output logs"
 )]
 pub(crate) struct Args {
-    /// What to start, as in `compare`
+    /// Target to start, as in `compare`
     target: String,
     #[command(flatten)]
     grounds: Grounds,
@@ -41,7 +42,7 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
         }
         thread::sleep(POLL);
     }
-    // Killed: a clean shutdown would only write out data that is deleted next.
+    // Kill the broker, because a clean shutdown would only write data that is deleted next.
     drop(running);
     session.close();
     Ok(())

@@ -1,4 +1,5 @@
-//! Ending early: the first SIGINT or SIGTERM ends what runs, and what was found so far is kept; the second ends the program.
+//! Stopping early. The first SIGINT or SIGTERM stops the current run and keeps the partial results; the
+//! second exits immediately.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,12 +8,12 @@ use std::sync::{Arc, OnceLock};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
-/// Ends one load early when it is set, or when the whole program is told to stop.
+/// A flag that stops one run early. It also reads as set after a stop signal.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stop(Arc<AtomicBool>);
 
 static TOLD: OnceLock<Arc<AtomicBool>> = OnceLock::new();
-/// As a shell says it: 128 and the signal's number.
+/// Shell convention: the exit code is 128 plus the signal number.
 const EXIT_CODE_BASE: i32 = 128;
 
 impl Stop {
@@ -25,16 +26,17 @@ impl Stop {
     }
 }
 
-/// Whether the program was told to stop.
+/// Whether a stop signal was received.
 pub(crate) fn was_told() -> bool {
     TOLD.get().is_some_and(|told| told.load(Ordering::Relaxed))
 }
 
-/// For commands that ask [`was_told`], or hand a [`Stop`] on, at least once a second.
+/// Installs the signal handlers. The command must then check [`is_requested`] or a [`Stop`] at least once per
+/// second.
 pub(crate) fn listen() -> io::Result<()> {
     let told = TOLD.get_or_init(Arc::default);
     for signal in [SIGINT, SIGTERM] {
-        // Order: the one that ends the program looks before the other one sets what it looks at.
+        // Order: the handler that exits must check the flag before the other handler sets it.
         flag::register_conditional_shutdown(signal, EXIT_CODE_BASE + signal, Arc::clone(told))?;
         flag::register(signal, Arc::clone(told))?;
     }

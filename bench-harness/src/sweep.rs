@@ -1,5 +1,5 @@
-//! Latency against rate: what a target can take at most, what 10 to 90 % of that feels like, and the highest rate at
-//! which a percentile stays below a limit. Each point is a run of its own.
+//! The `sweep` command: measures a target's peak throughput, its latency at 10 to 90 % of the peak, and the
+//! highest rate that meets a p99 limit. Each point is a separate run.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -20,17 +20,17 @@ use crate::workload::{Arrivals, Workload};
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "The peak is found with arrivals = \"max\"; the other points are open loop, at the workload's arrivals or,
-if those have no rate, at equal distances.
+if those have no rate, evenly spaced.
 
 Examples:
   millstream-bench sweep --target millstream --workload paced-1k
   millstream-bench sweep --target millstream --target kafka --workload small-100b --hold-p99 10ms --duration 20s"
 )]
 pub(crate) struct Args {
-    /// What to measure, as in `compare`; may be given several times
+    /// Target to measure, as in `compare`; may be repeated
     #[arg(long = "target", short, required = true, value_name = "TARGET")]
     targets: Vec<String>,
-    /// Shares of the peak, in percent
+    /// Rates to measure, as percentages of the peak
     #[arg(
         long,
         value_delimiter = ',',
@@ -38,10 +38,10 @@ pub(crate) struct Args {
         value_name = "PERCENT,..."
     )]
     shares: Vec<f64>,
-    /// Find the highest rate at which records are acknowledged within this time at the 99th percentile
+    /// Search for the highest rate at which the p99 acknowledgement latency stays within this time
     #[arg(long, value_parser = seconds, value_name = "TIME")]
     hold_p99: Option<f64>,
-    /// Take this as the peak instead of looking for it
+    /// Use this peak rate instead of measuring it
     #[arg(long, value_name = "RECORDS/S")]
     peak: Option<f64>,
     #[command(flatten)]
@@ -52,10 +52,10 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     let targets = Target::parse_all(&args.targets)?;
     let workload = args.options.workload()?;
     if let Some(share) = args.shares.iter().find(|share| !(**share > 0.0 && **share <= 200.0)) {
-        return Err(Failure::usage(format!("--shares {share}: more than 0 and at most 200 is asked")));
+        return Err(Failure::usage(format!("--shares {share}: must be greater than 0 and at most 200")));
     }
     if args.peak.is_some_and(|peak| !(peak.is_finite() && peak > 0.0)) {
-        return Err(Failure::usage("--peak: more than 0 is asked"));
+        return Err(Failure::usage("--peak must be greater than 0"));
     }
     targets.iter().try_for_each(Target::check_installed)?;
     let session = args.options.grounds.session("sweep")?;
@@ -64,7 +64,7 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     let mut markdown = String::new();
     for target in &targets {
         if stop::was_told() {
-            bad.push(format!("{}: it was told to stop", target.label));
+            bad.push(format!("{}: interrupted by a signal", target.label));
             break;
         }
         let sweep = Sweep::run(&session, target, &workload, args, &mut load)?;
@@ -84,39 +84,39 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     }
 }
 
-/// What `sweep-TARGET.json` has.
+/// The contents of `sweep-TARGET.json`.
 #[derive(Serialize)]
 struct Sweep {
     #[serde(flatten)]
     heading: Heading,
     target: TargetFacts,
     workload: Workload,
-    /// None if everything asked for was measured.
+    /// `None` if all points were measured.
     why_incomplete: Option<String>,
-    /// Records a second.
+    /// Records per second.
     peak_per_s: Option<f64>,
     held: Option<Held>,
     points: Vec<Point>,
 }
 
-/// The highest rate at which a percentile stayed below a limit.
+/// The result of the search for the highest rate that meets the p99 limit.
 #[derive(Debug, PartialEq, Serialize)]
 struct Held {
     limit_p99_ms: f64,
-    /// None if not even the lowest rate tried held.
+    /// The highest rate that met the limit; `None` if no rate did.
     per_s: Option<f64>,
-    /// The lowest rate tried that did not; None if all did.
+    /// The lowest rate that missed the limit; `None` if no rate did.
     broken_per_s: Option<f64>,
-    /// What was wrong there. It may have been the generator: then the target may hold more than is known.
+    /// Why that rate missed the limit. If the load generator was the cause, the target may sustain more.
     broken_why: Option<String>,
 }
 
 #[derive(Serialize)]
 struct Point {
     what: What,
-    /// Records a second that were to come; None for the peak.
+    /// The offered rate in records per second; `None` for the peak.
     rate: Option<f64>,
-    /// Of the peak.
+    /// The rate as a fraction of the peak.
     share: Option<f64>,
     file: Option<String>,
     trouble: Option<String>,
@@ -131,7 +131,7 @@ enum What {
     Hold,
 }
 
-/// What a sweep of one target goes through.
+/// Runs the sweep of one target.
 struct Course<'a, 'l> {
     session: &'a Session,
     target: &'a Target,
@@ -157,7 +157,7 @@ impl Sweep {
             heading: Heading::of("sweep", session.machine().clone()),
             target: facts,
             workload: workload.clone(),
-            why_incomplete: Some("it was cut short".into()),
+            why_incomplete: Some("the sweep did not finish".into()),
             peak_per_s: args.peak,
             held: None,
             points: Vec::new(),
@@ -170,7 +170,8 @@ impl Sweep {
 
     fn markdown(&self) -> String {
         let mut text = format!("## {}: {}\n\n", self.target.name, self.workload.name);
-        text += "| share of the peak | asked, records/s | acknowledged, records/s | p50 ms | p99 ms | p99.9 ms | most ms | |\n";
+        text += "| share of the peak | offered, records/s | acknowledged, records/s | p50 ms | p99 ms | \
+             p99.9 ms | max ms | |\n";
         text += "|--:|--:|--:|--:|--:|--:|--:|--|";
         for point in &self.points {
             let shown = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), number::plain);
@@ -188,10 +189,10 @@ impl Sweep {
             let trouble = point.trouble.as_deref().and_then(|trouble| trouble.lines().next());
             let _ = write!(text, " {} |", trouble.unwrap_or_default());
         }
-        text += "\n\nTime to acknowledgement, from when each record was due.\n";
+        text += "\n\nAcknowledgement latency, measured from each record's scheduled send time.\n";
         if let Some(held) = &self.held {
             let rate = |rate: f64| format!("{} records/s", number::plain(rate));
-            let per_s = held.per_s.map_or_else(|| "no rate tried".to_owned(), rate);
+            let per_s = held.per_s.map_or_else(|| "none of the rates tried".to_owned(), rate);
             let _ = write!(text, "\np99 within {} ms: {per_s}", number::plain(held.limit_p99_ms));
             if let (Some(broken), Some(why)) = (held.broken_per_s, &held.broken_why) {
                 let _ = write!(text, "; at {}: {why}", rate(broken));
@@ -206,7 +207,7 @@ impl Sweep {
 }
 
 impl Course<'_, '_> {
-    /// Why it had to end early, if it had to.
+    /// Measures all points. Returns the reason if the sweep is incomplete.
     fn go(&mut self, args: &Args) -> Result<Option<String>, Failure> {
         if args.peak.is_none() {
             let at = self.point(What::Peak, None, None)?;
@@ -218,7 +219,7 @@ impl Course<'_, '_> {
             }
             self.sweep.peak_per_s = Some(acked);
         }
-        let peak = self.sweep.peak_per_s.expect("given or found above");
+        let peak = self.sweep.peak_per_s.expect("the peak was given or measured above");
         let mut shares: Vec<f64> = args.shares.iter().map(|percent| percent / 100.0).collect();
         shares.sort_by(f64::total_cmp);
         for share in shares {
@@ -231,13 +232,13 @@ impl Course<'_, '_> {
             self.hold(limit_s * 1e3, peak)?;
         }
         if stop::was_told() {
-            return Ok(Some("it was told to stop".into()));
+            return Ok(Some("interrupted by a signal".into()));
         }
         let missing = self.sweep.points.iter().filter(|point| point.result.is_none()).count();
         Ok((missing > 0).then(|| format!("{missing} of {} points have no result", self.sweep.points.len())))
     }
 
-    /// Between the highest rate that is known to hold and the lowest that is known not to, halving.
+    /// Bisects between the highest rate known to meet the limit and the lowest rate known to miss it.
     fn hold(&mut self, limit_p99_ms: f64, peak: f64) -> Result<(), Failure> {
         let known: Vec<(f64, bool)> = self
             .sweep
@@ -258,7 +259,7 @@ impl Course<'_, '_> {
         Ok(())
     }
 
-    /// Measures one point; returns its place.
+    /// Measures one point and returns its index.
     fn point(&mut self, what: What, rate: Option<f64>, share: Option<f64>) -> Result<usize, Failure> {
         let mut workload = self.sweep.workload.clone();
         workload.produce.rate = rate;
@@ -272,7 +273,7 @@ impl Course<'_, '_> {
         }
         let number = self.sweep.points.len();
         let of = rate.map_or_else(
-            || "as fast as it takes them".to_owned(),
+            || "maximum rate".to_owned(),
             |rate| format!("{} records/s", number::plain(rate)),
         );
         eprintln!("{}: {of}", self.target.label);
@@ -304,7 +305,7 @@ impl Course<'_, '_> {
     }
 }
 
-/// Whether all that was due came through in time.
+/// Whether the run was valid, met the p99 limit and kept up with the offered rate.
 fn holds(point: &Point, limit_p99_ms: f64) -> bool {
     let (Some(result), Some(rate)) = (&point.result, point.rate) else { return false };
     let p99_ms = result.latency.as_ref().map(|latency| latency.ack.p99_us / 1e3);
@@ -312,7 +313,7 @@ fn holds(point: &Point, limit_p99_ms: f64) -> bool {
     what_is_wrong(result).is_none() && in_time && result.records.acked_per_s >= rate * KEPT_UP
 }
 
-/// Why it does not hold.
+/// Explains why a point missed the limit.
 fn why_not(point: &Point, limit_p99_ms: f64) -> String {
     let Some(result) = &point.result else { return point.trouble.clone().unwrap_or_default() };
     let p99_ms = result.latency.as_ref().map(|latency| latency.ack.p99_us / 1e3);
@@ -322,7 +323,7 @@ fn why_not(point: &Point, limit_p99_ms: f64) -> String {
     })
 }
 
-/// Looks for the border between rates that hold and rates that do not.
+/// A binary search for the highest rate that meets the limit.
 #[derive(Debug, PartialEq)]
 struct Search {
     good: Option<f64>,
@@ -332,7 +333,7 @@ struct Search {
 }
 
 impl Search {
-    /// A rate above one that did not hold counts for nothing, even if it held.
+    /// Starts from the known points. A passing rate above a failing one is ignored.
     fn after(known: &[(f64, bool)], peak: f64) -> Self {
         let bad = known.iter().filter(|(_, holds)| !holds).map(|(rate, _)| *rate).min_by(f64::total_cmp);
         let below = known.iter().filter(|(rate, holds)| *holds && bad.is_none_or(|bad| *rate < bad));
@@ -340,11 +341,11 @@ impl Search {
         Self { good, bad, tries_left: TRIES, peak }
     }
 
-    /// None when it is known closely enough, or enough was tried.
+    /// The next rate to try; `None` once the result is precise enough or the tries are used up.
     fn next_rate(&self) -> Option<f64> {
         let next = match (self.good, self.bad) {
             (Some(good), Some(bad)) => Some(f64::midpoint(good, bad)).filter(|_| bad - good > good * CLOSE),
-            // The peak itself is the most that is worth a try.
+            // Rates above the peak are not tried.
             (Some(good), None) => Some(self.peak).filter(|peak| good < *peak),
             (None, Some(bad)) => Some(bad / 2.0).filter(|rate| *rate > self.peak / 1000.0),
             (None, None) => Some(self.peak / 2.0),
@@ -358,18 +359,19 @@ impl Search {
     }
 }
 
-/// The share of what was due that has to be acknowledged in the measured time.
+/// The fraction of the offered rate that must be acknowledged in the measurement window.
 const KEPT_UP: f64 = 0.99;
-/// How far apart, relative to the lower, the rates that hold and do not may stay.
+/// The search stops when the gap between the passing and the failing rate is at most this fraction of the
+/// passing one.
 const CLOSE: f64 = 0.03;
-/// Runs that the search may take.
+/// The maximum number of runs in the search.
 const TRIES: u32 = 8;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// What the search finds if rates up to `border` hold.
+    /// Runs the search against a target that sustains rates up to `threshold`.
     fn found(known: &[f64], border: f64, peak: f64) -> (Search, u32) {
         let known: Vec<(f64, bool)> = known.iter().map(|rate| (*rate, *rate <= border)).collect();
         let mut search = Search::after(&known, peak);

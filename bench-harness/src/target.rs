@@ -1,4 +1,4 @@
-//! Brokers under test: what their files say, and one of them running.
+//! Targets, the brokers under test: their definition files and their processes.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -30,14 +30,14 @@ pub(crate) struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Name the targets that come with this program
+    /// List the built-in targets
     List,
-    /// Print a target's file, to change a copy of it
+    /// Print a built-in target's file, as a template for your own
     Show { name: String },
-    /// Fetch what a target needs: the jars of Apache Kafka, checked against pinned SHA-256 sums
+    /// Download what a target needs: the Apache Kafka jars, verified against pinned SHA-256 checksums
     #[command(
-        after_help = "They come from the local Maven repository, by Maven, or by curl from MAVEN_URL, from the \
-                            mirror in ~/.m2/settings.xml or from Maven Central, and stay in the user's cache.
+        after_help = "Jars come from the local Maven repository, by Maven, or by curl from MAVEN_URL, from the \
+                            mirror in ~/.m2/settings.xml or from Maven Central, and are kept in the user's cache.
 
 Examples:
   millstream-bench target get kafka
@@ -64,36 +64,37 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
             let file = TargetFile::load(&name)?;
             let list = file.start.and_then(|start| start.jars);
             let list =
-                list.ok_or_else(|| Failure::usage(format!("there is nothing to fetch for `{name}`")))?;
+                list.ok_or_else(|| Failure::usage(format!("target `{name}` has nothing to download")))?;
             println!("{}", jars::get(&list)?.display());
             Ok(())
         }
     }
 }
 
-/// A target as a command line asks for it: `NAME-OR-PATH[,fsync=...][,label=...][,run-in=TIME][,topic.KEY=VALUE]`, and
-/// for one that runs already `bootstrap=HOST:PORT`, `pid=N` (of a cluster `pid=N+N+N`), `data=DIR`, `version=V`.
+/// A target as specified on the command line:
+/// `NAME-OR-PATH[,fsync=...][,label=...][,run-in=TIME][,topic.KEY=VALUE]`. An external broker also accepts `bootstrap=HOST:PORT`, `pid=N` (`pid=N+N+N` for a cluster), `data=DIR` and `version=V`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Target {
     pub(crate) label: String,
     pub(crate) file: TargetFile,
     pub(crate) fsync: Fsync,
     pub(crate) version: Option<String>,
-    /// Seconds of load before its first run; it then stays for all of them. None: each run has a fresh one.
+    /// Seconds of warm-up load before the first run, after which the broker is reused for all runs. With
+    /// `None`, each run gets a fresh broker.
     pub(crate) run_in_s: Option<f64>,
     /// Topic settings that override the workload's.
     pub(crate) topic_config: BTreeMap<String, String>,
     bootstrap: Option<String>,
-    /// One, or those of a cluster.
+    /// The process IDs of an external broker or cluster.
     pub(crate) pids: Vec<u32>,
     data: Option<PathBuf>,
 }
 
-/// Where a broker that is started has its files.
+/// The file locations of a broker that the harness starts.
 pub(crate) struct Place {
-    /// Its folder is made inside.
+    /// The parent of the broker's directory.
     pub(crate) scratch: PathBuf,
-    /// What it says is added here.
+    /// The file that the broker's output is appended to.
     pub(crate) log: PathBuf,
 }
 
@@ -114,7 +115,7 @@ impl Target {
         };
         for part in parts {
             let wrong = |why: &str| Failure::usage(format!("target `{text}`: `{part}`: {why}"));
-            let (key, value) = part.split_once('=').ok_or_else(|| wrong("KEY=VALUE is asked"))?;
+            let (key, value) = part.split_once('=').ok_or_else(|| wrong("expected KEY=VALUE"))?;
             let is_started = target.file.start.is_some();
             if let Some(setting) = key.strip_prefix("topic.") {
                 target.topic_config.insert(setting.to_owned(), value.to_owned());
@@ -122,19 +123,19 @@ impl Target {
             }
             match key {
                 "fsync" => {
-                    target.fsync = Fsync::parse(value).ok_or_else(|| wrong("every-ack, os or unknown"))?
+                    target.fsync = Fsync::parse(value).ok_or_else(|| wrong("expected every-ack, os or unknown"))?
                 }
                 "label" if is_name(value) => value.clone_into(&mut target.label),
-                "label" => return Err(wrong("letters, digits, `-`, `_` and `.` make a label")),
+                "label" => return Err(wrong("a label may contain only letters, digits, `-`, `_` and `.`")),
                 "run-in" => target.run_in_s = Some(seconds(value).map_err(|why| wrong(&why))?),
                 "bootstrap" | "pid" | "data" | "version" if is_started => {
-                    return Err(wrong("only of a target that is not started here"));
+                    return Err(wrong("this key is only valid for an external broker"));
                 }
                 "bootstrap" => target.bootstrap = Some(value.to_owned()),
                 "pid" => {
                     let pids = value.split('+').map(str::parse).collect::<Result<_, _>>();
                     target.pids =
-                        pids.map_err(|_| wrong("a process's number is asked, or several as 1+2+3"))?;
+                        pids.map_err(|_| wrong("expected a process ID, or several as 1+2+3"))?;
                 }
                 "data" => target.data = Some(PathBuf::from(value)),
                 "version" => target.version = Some(value.to_owned()),
@@ -149,7 +150,8 @@ impl Target {
         Ok(target)
     }
 
-    /// Several at once, with labels that tell them apart. Comparing a target with itself shows the noise.
+    /// Parses several targets and makes their labels unique. A target may be compared with itself to measure
+    /// the noise.
     pub(crate) fn parse_all(texts: &[String]) -> Result<Vec<Self>, Failure> {
         let mut targets = texts.iter().map(|text| Self::parse(text)).collect::<Result<Vec<_>, _>>()?;
         let labels: Vec<String> = targets.iter().map(|target| target.label.clone()).collect();
@@ -169,16 +171,16 @@ impl Target {
         Ok(targets)
     }
 
-    /// For commands that measure one broker once.
+    /// Rejects options that do not apply to commands that measure a broker only once.
     pub(crate) fn check_fresh(&self) -> Result<(), Failure> {
         if self.run_in_s.is_some() || !self.topic_config.is_empty() {
-            let why = "run-in and topic settings are for compare, sweep and partitions";
+            let why = "run-in and topic settings are only supported by compare, sweep and partitions";
             return Err(Failure::usage(format!("{}: {why}", self.label)));
         }
         Ok(())
     }
 
-    /// Before anything is measured: whether everything is there to start it with.
+    /// Checks that the target's command and jars are installed.
     pub(crate) fn check_installed(&self) -> Result<(), Failure> {
         let Some(start) = &self.file.start else { return Ok(()) };
         process::find_command(start)?;
@@ -188,12 +190,12 @@ impl Target {
         Ok(())
     }
 
-    /// Those of the command line, or else its file's.
+    /// The limits from the command line, falling back to those in the target file.
     pub(crate) fn limits(&self, said: &Limits) -> Limits {
         said.over(&self.file.limits)
     }
 
-    /// As it says itself, if its file does not.
+    /// Determines the version from the command's output, the jars or the target file.
     fn ask_version(&self) -> Result<Option<String>, Failure> {
         let Some(start) = &self.file.start else { return Ok(self.file.version.clone()) };
         if self.file.version_arguments.is_empty() {
@@ -217,13 +219,13 @@ impl Target {
     }
 }
 
-/// The limits of all targets, if they are the same.
+/// Returns the limits of the targets, or an error if they differ.
 pub(crate) fn same_limits(targets: &[Target], said: &Limits) -> Result<Limits, Failure> {
     let limits: Vec<Limits> = targets.iter().map(|target| target.limits(said)).collect();
     match targets.iter().zip(&limits).find(|(_, one)| **one != limits[0]) {
         None => Ok(limits[0].clone()),
         Some((target, _)) => Err(Failure::usage(format!(
-            "the limits of {} and {} differ; say --cpus, --memory-mib and --open-files for both",
+            "the limits of {} and {} differ; set --cpus, --memory-mib and --open-files to make them equal",
             targets[0].label, target.label
         ))),
     }

@@ -1,4 +1,4 @@
-//! TOML files that people write: what is wrong with one is told with file, line and column.
+//! Parses hand-written TOML files, and reports errors with file, line and column.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use toml::Spanned;
 use toml::de::DeTable;
 
-/// What is wrong in a file, and where.
+/// An error in a file, with its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Problem {
     pub(crate) path: String,
@@ -15,7 +15,7 @@ pub(crate) struct Problem {
     pub(crate) message: String,
 }
 
-/// Reads a file's text. `path` is for messages.
+/// Parses a file's text. `path` is used only in messages.
 pub(crate) fn parse<T: DeserializeOwned>(path: &str, text: &str) -> Result<T, Problem> {
     toml::from_str(text).map_err(|error| {
         let at = error.span().map_or(0, |span| span.start);
@@ -23,14 +23,14 @@ pub(crate) fn parse<T: DeserializeOwned>(path: &str, text: &str) -> Result<T, Pr
     })
 }
 
-/// A problem of a value, found after the file was read: where the value is, or the innermost of the tables around it
-/// if it was left out.
+/// Locates a validation error: at the value that `keys` lead to, or at the innermost enclosing table if the
+/// value is missing.
 pub(crate) fn problem_of(path: &str, text: &str, keys: &[&str], message: String) -> Problem {
     let at = DeTable::parse(text).map_or(0, |table| place(&table, keys));
     problem(path, text, at, message)
 }
 
-/// How many keys the table has that `keys` lead to.
+/// Returns the number of keys in the table that `keys` lead to.
 pub(crate) fn width(text: &str, keys: &[&str]) -> usize {
     let Ok(root) = DeTable::parse(text) else { return 0 };
     let mut table = root.get_ref();
@@ -44,7 +44,7 @@ pub(crate) fn width(text: &str, keys: &[&str]) -> usize {
     table.len()
 }
 
-/// The name that is nearest to a wrong one, if any is near.
+/// Suggests the name closest to a misspelled one. Returns an empty string if none is close.
 pub(crate) fn did_you_mean<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> String {
     let far = 2 + wrong.len() / 6;
     match names.map(|name| (distance(wrong, name), name)).min() {
@@ -70,7 +70,8 @@ fn problem(path: &str, text: &str, at: usize, message: String) -> Problem {
     Problem { path: path.to_owned(), line, column, message }
 }
 
-/// serde names the wrong word first and then those it knows, all in backticks.
+/// Appends a suggestion to a serde error, which lists the unknown name first and then the known ones, all in
+/// backticks.
 fn with_suggestion(message: &str) -> String {
     if !message.starts_with("unknown ") {
         return message.to_owned();
@@ -80,7 +81,7 @@ fn with_suggestion(message: &str) -> String {
     format!("{message}{suggestion}")
 }
 
-/// How many characters have to be put in, taken out or replaced.
+/// The Levenshtein distance.
 fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();

@@ -1,5 +1,6 @@
-//! `transactions`: many producers that write in transactions, and perhaps read what they write of. How many are committed in a second,
-//! how long a commit takes, what that costs the broker; and in the end whether readers of committed records see just those.
+//! The `transactions` command: many producers write in transactions, optionally as consume-transform-produce.
+//! It measures throughput, commit latency and broker cost, then verifies that `read_committed` consumers see
+//! exactly the committed records.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -40,41 +41,42 @@ pub(crate) struct Args {
     /// How long to measure
     #[arg(long, value_parser = seconds, default_value = "20s", value_name = "TIME")]
     duration: f64,
-    /// How long to go on before that
+    /// Warm-up time before the measurement
     #[arg(long, value_parser = seconds, default_value = "8s", value_name = "TIME")]
     warm_up: f64,
-    /// Write the result here, as JSON
+    /// Write the result to this file as JSON
     #[arg(short, long, value_name = "FILE.json")]
     output: Option<PathBuf>,
 }
 
-/// What producers do.
+/// The producers' workload.
 #[derive(Clone, Debug, clap::Args, Serialize)]
 pub(crate) struct Load {
-    /// Each with a transactional id and a connection of its own
+    /// Number of producers, each with its own transactional ID and connection
     #[arg(long, default_value_t = 50, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     producers: u32,
-    /// Of a transaction
+    /// Records per transaction
     #[arg(long, default_value_t = 10, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     records: u32,
-    /// Of a record
+    /// Size of a record
     #[arg(long, default_value_t = 100, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(16..=1_000_000))]
     size: u32,
-    /// Of the topic; a transaction's records go to one after the other
+    /// Partitions of the topic; a transaction's records are spread over them round-robin
     #[arg(long, default_value_t = 10, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     partitions: u32,
-    /// Of a hundred transactions, so many are aborted
+    /// Percentage of transactions to abort
     #[arg(long, default_value_t = 0, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=99))]
     aborts: u32,
-    /// Transactions a second, of all producers; as fast as they are taken if not said
+    /// Transactions per second over all producers; defaults to the maximum rate
     #[arg(long, value_name = "N")]
     rate: Option<f64>,
-    /// Read as many records of another topic for each transaction, and commit where that reading has come to with it
+    /// Consume as many records from an input topic per transaction, and commit the consumer offset in the
+    /// transaction
     #[arg(long)]
     consume: bool,
 }
 
-/// When is measured.
+/// The start of the warm-up, and the start and end of the measurement window.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Times {
     begin_ns: i64,
@@ -88,20 +90,20 @@ struct Document {
     heading: Heading,
     target: TargetFacts,
     load: Load,
-    /// Measured.
+    /// The length of the measurement window.
     seconds: f64,
     committed: u64,
     committed_per_s: f64,
     aborted: u64,
-    /// From when a transaction was due to the answer that it is committed.
+    /// The latency from a transaction's scheduled start to its EndTxn response.
     transaction: Percentiles,
-    /// Of that, from the request to commit it.
+    /// The latency of the EndTxn request alone.
     commit: Percentiles,
-    /// Answers that asked for another try, by their error.
+    /// Responses that caused a retry, by error name.
     again: BTreeMap<String, u64>,
     all_cpus: Option<Busy>,
     broker: Option<Usage>,
-    /// Why the figures are not to be used: records were missing, or there that should not be.
+    /// Why the run is invalid: committed records were missing, or unexpected ones were visible.
     wrong: Option<String>,
 }
 
@@ -198,7 +200,7 @@ fn measure(args: &Args, broker: &Broker, heading: Heading) -> Result<Document, F
     })
 }
 
-/// Or until somebody wants it to end.
+/// Sleeps until `ns`, or until a stop is requested.
 fn wait_until(ns: i64) {
     const LOOK_UP_NS: i64 = 100 * clock::NS_PER_MS;
     while !stop::was_told() {
@@ -212,7 +214,7 @@ fn wait_until(ns: i64) {
 
 fn markdown(it: &Document) -> String {
     let load = &it.load;
-    let consume = if load.consume { ", read before" } else { "" };
+    let consume = if load.consume { ", with consumed input" } else { "" };
     let mut text = format!(
         "## transactions: {}, {} of {} of {} bytes{consume}, {}\n\n| | | |\n|--|--|--:|\n",
         it.target.title(),
@@ -240,11 +242,11 @@ fn markdown(it: &Document) -> String {
         row("CPU time stolen", "%", busy.steal * 100.0);
     }
     for (error, count) in &it.again {
-        row(&format!("asked again: {error}"), "answers", *count as f64);
+        row(&format!("retried: {error}"), "responses", *count as f64);
     }
     let said =
-        it.wrong.as_ref().map_or("Committed records are there once, others are not.".to_owned(), |why| {
-            format!("Wrong: {why}.")
+        it.wrong.as_ref().map_or("Verified: every committed record was read exactly once, and no other record.".to_owned(), |why| {
+            format!("Invalid run: {why}.")
         });
     text + "\n" + &said + "\n"
 }

@@ -1,5 +1,5 @@
-//! One run on a broker of its own: started on a fresh folder, loaded, watched, stopped, wiped. Or one of several on a broker that was
-//! run in.
+//! A trial is one run on a target: start the broker in a fresh directory, run the load, monitor it, stop it
+//! and delete its data. With `run-in`, trials share a warmed-up broker.
 
 use std::path::PathBuf;
 
@@ -14,38 +14,38 @@ use crate::stop::{self, Stop};
 use crate::target::{Limits, Running, Target};
 use crate::workload::{self, Workload};
 
-/// What commands that run a workload on brokers have in common.
+/// Arguments shared by the commands that run a workload on targets.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// What to measure: the name of a workload, or a file
+    /// The name of a built-in workload, or a workload file
     #[arg(long, short, value_name = "NAME|FILE")]
     pub(crate) workload: String,
-    /// Measured time of a run, instead of the workload's
+    /// How long to measure each run; overrides the workload
     #[arg(long, value_parser = seconds, value_name = "TIME")]
     pub(crate) duration: Option<f64>,
-    /// Time before that, not measured, instead of the workload's
+    /// Warm-up time before each measurement; overrides the workload
     #[arg(long, value_parser = seconds, value_name = "TIME")]
     pub(crate) warm_up: Option<f64>,
-    /// Threads of the generator
+    /// Number of producer threads, and of consumer threads
     #[arg(long, value_name = "N")]
     pub(crate) threads: Option<usize>,
-    /// Do not sleep between records: each of the generator's producing threads takes a whole CPU, and is on time to some
-    /// microseconds. For machines with CPUs to spare
+    /// Busy-wait between records. Each producer thread uses a full CPU and keeps its schedule to within
+    /// microseconds; for hosts with spare CPUs
     #[arg(long)]
     pub(crate) spin: bool,
-    /// Whose client to use: results must not depend on it
+    /// Kafka client that generates the load; results should not depend on it
     #[arg(long, value_enum, default_value = "own")]
     pub(crate) client: Client,
     #[command(flatten)]
     pub(crate) grounds: Grounds,
 }
 
-/// Loads a broker that answers.
+/// A function that runs a workload against a ready broker. Tests substitute their own.
 pub(crate) type Load<'l> = dyn FnMut(&Workload, &TargetFacts, &Stop, &mut dyn Observer) -> Loaded + 'l;
 
 pub(crate) type Loaded = Result<RunResult, String>;
 
-/// The generator of this program.
+/// Returns the real load generator, configured by `options`.
 pub(crate) fn generator(
     options: &Options,
 ) -> impl FnMut(&Workload, &TargetFacts, &Stop, &mut dyn Observer) -> Loaded + use<> {
@@ -65,17 +65,17 @@ pub(crate) fn generator(
     }
 }
 
-/// What became of one run.
+/// The outcome of one run.
 pub(crate) struct Trial {
-    /// Its result file, if it has a result at all.
+    /// The result file, if the run has a result.
     pub(crate) file: Option<PathBuf>,
     pub(crate) result: Option<RunResult>,
-    /// Why it is not as it should be.
+    /// Why the run failed or is invalid.
     pub(crate) trouble: Option<String>,
 }
 
 impl Trial {
-    /// The run in one line.
+    /// A one-line summary of the run.
     pub(crate) fn summary(&self) -> String {
         if let Some(trouble) = &self.trouble {
             return trouble.clone();
@@ -90,7 +90,7 @@ impl Trial {
 }
 
 impl Options {
-    /// The workload with what the command line says instead.
+    /// Loads the workload and applies the command-line overrides.
     pub(crate) fn workload(&self) -> Result<Workload, Failure> {
         let mut workload =
             workload::load(&self.workload).map_err(|error| Failure::usage(error.to_string()))?;
@@ -101,7 +101,7 @@ impl Options {
 }
 
 impl Session {
-    /// Runs the workload once; `name` is that of its files.
+    /// Runs the workload once. `name` is the base name of the result and log files.
     pub(crate) fn run(
         &self,
         target: &Target,
@@ -133,7 +133,8 @@ impl Session {
         };
         if let Some(result) = &mut result {
             result.broker = watch.and_then(|watch| watch.end(&result.records));
-            // A target's topic settings belong to the target: its runs stay comparable with the others'.
+            // Omit the target's own topic settings, so that its runs stay comparable with those of other
+            // targets.
             result.workload.topics.config.clone_from(&workload.topics.config);
             result.target = running.facts().clone();
             result.machine = self.machine().clone();
@@ -154,7 +155,7 @@ impl Session {
         Trial { file, result, trouble }
     }
 
-    /// For the next run.
+    /// Returns the broker for the next run: a fresh one, or with `run-in` a warmed-up one.
     fn broker(
         &self,
         target: &Target,
@@ -169,9 +170,10 @@ impl Session {
             return Ok(running);
         }
         let running = self.start(target, limits, name)?;
-        // Whole runs: no more is on the disk than one writes, and a JVM has seen topics and clients come and go.
+        // Warm up with complete runs, so that the disk holds at most one run's data and a JVM has also
+        // compiled topic and client churn.
         while left_s > 0.0 && !stop::was_told() {
-            let mut shown = Live::new(workload, &format!("{}, running in", target.label));
+            let mut shown = Live::new(workload, &format!("{}, warming up (run-in)", target.label));
             load(workload, running.facts(), &Stop::default(), &mut shown).map_err(Failure::failed)?;
             left_s -= (workload.warm_up_s + workload.duration_s).max(1.0);
         }
@@ -180,7 +182,7 @@ impl Session {
     }
 }
 
-/// Why a result is not to be relied on.
+/// Returns the reason if a result is invalid.
 pub(crate) fn what_is_wrong(result: &RunResult) -> Option<String> {
     let records = &result.records;
     match &result.outcome {
@@ -192,7 +194,8 @@ pub(crate) fn what_is_wrong(result: &RunResult) -> Option<String> {
     }
 }
 
-/// Shows a load to another observer, tells a watch when to look, and ends the load if the broker has ended.
+/// An observer that forwards to the progress display, marks the measurement window for the process monitor,
+/// and stops the load if the broker exits.
 pub(crate) struct Watching<'o> {
     pub(crate) watch: Option<Watch>,
     pub(crate) shown: &'o mut dyn Observer,

@@ -1,6 +1,6 @@
-//! What is asked of a broker: a workload as its TOML file says it.
+//! The workload definition, as read from its TOML file.
 //!
-//! The fields are the file's keys. What is left out has the default named here; an unknown key is refused.
+//! The fields are the file's keys. Omitted keys get the defaults defined here; unknown keys are rejected.
 
 pub(crate) mod check;
 pub(crate) mod file;
@@ -18,12 +18,12 @@ pub(crate) struct Workload {
     pub(crate) name: String,
     #[serde(default)]
     pub(crate) about: String,
-    /// What is measured lasts so long, after the warm-up.
+    /// The length of the measurement window, which follows the warm-up.
     #[serde(default = "seconds_30")]
     pub(crate) duration_s: f64,
     #[serde(default = "seconds_5")]
     pub(crate) warm_up_s: f64,
-    /// Of arrivals, keys and contents.
+    /// The random seed for arrivals, keys and payloads.
     #[serde(default)]
     pub(crate) seed: u64,
     pub(crate) topics: Topics,
@@ -41,8 +41,8 @@ pub(crate) struct Topics {
     pub(crate) replication_factor: i16,
     /// Topic settings by Kafka's names.
     pub(crate) config: std::collections::BTreeMap<String, String>,
-    /// One record is written to every partition before the load begins, so that the cost of a partition's
-    /// first append is not measured.
+    /// Writes one record to every partition before the load starts, so that the cost of a partition's first
+    /// append is not measured.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) prime: bool,
 }
@@ -50,26 +50,26 @@ pub(crate) struct Topics {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Records {
-    /// Of a record's value. At least what accounting for each record needs.
+    /// The size of a record's value; at least the size of the accounting header.
     pub(crate) bytes: u32,
     pub(crate) keys: Keys,
-    /// The share of a value that a codec finds nothing to save in, 0 to 1.
+    /// The incompressible fraction of a value, from 0 to 1.
     pub(crate) randomness: f64,
 }
 
 pub(crate) const KEY_BYTES: usize = 12;
-/// As many as have a number of [`KEY_BYTES`] digits.
+/// The number of distinct keys of [`KEY_BYTES`] decimal digits.
 pub(crate) const KEYS_MAX: u64 = 1_000_000_000_000;
 
-/// Which keys records have, and so which partition they go to.
+/// The key distribution, which also determines the partitions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) enum Keys {
-    /// No keys: partitions in turn.
+    /// No keys; partitions are chosen round-robin.
     None,
-    /// All keys as often; partitioned as the Java client does.
+    /// Uniformly distributed keys, partitioned as by the Java client.
     Uniform { count: u64 },
-    /// The n-th most frequent key comes 1/n^exponent as often as the first.
+    /// The n-th most frequent key occurs 1/n^exponent as often as the first.
     Zipf { count: u64, exponent: f64 },
 }
 
@@ -78,9 +78,9 @@ pub(crate) enum Keys {
 pub(crate) struct Produce {
     pub(crate) producers: u32,
     pub(crate) arrivals: Arrivals,
-    /// Records a second over all producers; none if `arrivals` has no rate.
+    /// Records per second over all producers; `None` if `arrivals` has no rate.
     pub(crate) rate: Option<f64>,
-    /// None: the rate is even.
+    /// `None` for a steady rate.
     pub(crate) burst: Option<Burst>,
     /// -1 is all.
     pub(crate) acks: i16,
@@ -88,13 +88,13 @@ pub(crate) struct Produce {
     pub(crate) codec: String,
     pub(crate) linger_ms: f64,
     pub(crate) batch_bytes: u32,
-    /// Requests of one connection that are not answered yet.
+    /// The maximum number of requests in flight per connection.
     pub(crate) in_flight: u32,
 }
 
-/// A rate that comes and goes: what is due in `every_s` seconds comes in the first `lasts_s` of them. The rate stays
-/// the mean over all time, so that an instant of the even schedule, `t`, becomes
-/// `floor(t / every) * every + (t mod every) * lasts / every`.
+/// Bursty arrivals: the records of each period of `every_s` seconds are sent in its first `lasts_s` seconds.
+/// The mean rate is unchanged; a time `t` of the steady schedule becomes `floor(t / every) * every + (t mod
+/// every) * lasts / every`.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Burst {
@@ -102,48 +102,49 @@ pub(crate) struct Burst {
     pub(crate) lasts_s: f64,
 }
 
-/// When records are to be sent.
+/// The arrival process, which determines when records are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Arrivals {
-    /// At equal distances, whatever the broker does (open loop).
+    /// Open loop with evenly spaced records, independent of the broker.
     Fixed,
-    /// At random with the rate as the mean, whatever the broker does (open loop).
+    /// Open loop with random gaps and the given mean rate, independent of the broker.
     Poisson,
-    /// The next when the one before it is acknowledged: latency of a lone caller, not of a service.
+    /// Closed loop: each record is sent when the previous one is acknowledged. Measures the latency of a
+    /// single caller, not of a service under load.
     Closed,
-    /// As fast as they are taken: throughput; latency then says how deep the queues are.
+    /// Maximum rate. Measures throughput; latency only reflects queue depth.
     Max,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Consume {
-    /// Each reads all partitions if not in a group; 0 for a workload that only writes.
+    /// Without a group, each consumer reads all partitions. 0 for a write-only workload.
     pub(crate) consumers: u32,
-    /// How consumers share the partitions. None: they do not.
+    /// The group protocol; `None` for consumers without a group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) group: Option<Protocol>,
-    /// Consumers are members of so many groups, in turns; each group reads everything.
+    /// The number of groups, which consumers join round-robin. Each group reads all records.
     pub(crate) groups: u32,
     pub(crate) commit_interval_ms: f64,
     pub(crate) from: From,
-    /// Written before consumers begin and before anything is measured, as fast as they are taken: what a consumer from
-    /// the beginning has to catch up with. They are accounted for, but have no latency.
+    /// Records written at maximum rate before the measurement, for consumers to catch up with. They are
+    /// accounted for, but their latency is not recorded.
     pub(crate) backlog_records: u64,
-    /// They have left the page cache when consumers begin, as what was written hours ago has.
+    /// Drops the backlog from the page cache before the consumers start, as if it had been written hours ago.
     pub(crate) cold: bool,
     pub(crate) min_bytes: i32,
     pub(crate) max_wait_ms: i32,
 }
 
-/// Where consumers begin.
+/// Where consumers start reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum From {
-    /// With what comes from now on.
+    /// Consumers tail the log from the start of the load.
     End,
-    /// With all there is: cold reads beside the load.
+    /// Consumers read the existing records, concurrently with the load.
     Beginning,
 }
 

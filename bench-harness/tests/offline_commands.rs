@@ -1,4 +1,4 @@
-//! Commands that need no broker, as a shell sees them: what they print, and how they exit.
+//! Tests of the output and exit codes of commands that need no broker.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "a test of files and processes")]
 
@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Exit code, standard output, standard error.
+/// Runs `millstream-bench`, and returns its exit code, standard output and standard error.
 fn bench(arguments: &[&str]) -> (i32, String, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_millstream-bench")).args(arguments).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -59,14 +59,14 @@ fn a_report_of_nothing_is_refused() {
         let (code, _, err) = bench(arguments);
         assert!(code == 2 && err.contains(expected), "{arguments:?}: {code}: {err}");
     };
-    check(&["report", &folder.at("a.json"), "-o", &folder.at("r.html")], "left out");
+    check(&["report", &folder.at("a.json"), "-o", &folder.at("r.html")], "skipped");
     check(
         &["report", &folder.at(""), "-o", &folder.at("r.html")],
         "none of the files is the result of a run",
     );
     check(
         &["report", &folder.at("a.json"), "-o", &folder.at("r.pdf")],
-        "ends in none of .html, .md, .csv, .svg",
+        "must end in .html, .md, .csv or .svg",
     );
     check(&["report", &folder.at("c.json"), "-o", &folder.at("r.html")], "c.json: No such file");
     check(&["report", "-o", &folder.at("r.html")], "required");
@@ -85,7 +85,7 @@ fn a_load_of_groups_is_put_on_one_broker_and_not_on_two() {
     check(&["commits", "--target", "kafka", "-o", "x.json", "--pid", "1"], "cannot be used with");
     check(&["commits", "--target", "kafka", "-o", "x.json", "--label", "x"], "cannot be used with");
     check(&["rebalance", "--target", "kafak", "-o", "x.json"], "did you mean `kafka`?");
-    check(&["rebalance", "--bootstrap", "h:1", "--cpus", "0"], "for a --target that is started here");
+    check(&["rebalance", "--bootstrap", "h:1", "--cpus", "0"], "require --target");
 }
 
 #[test]
@@ -125,9 +125,9 @@ fn the_doctor_fails_on_what_is_bad_only() {
         out.contains("BAD       governor") && out.contains("cpupower frequency-set -g performance"),
         "{out}"
     );
-    assert!(err.contains("one thing makes figures from this machine mean little"), "{err}");
+    assert!(err.contains("1 problem makes benchmarks on this host unreliable"), "{err}");
     let (code, _, err) = bench(&["doctor", "--cores", "x"]);
-    assert!(code == 2 && err.contains("neither a CPU's number"), "{err}");
+    assert!(code == 2 && err.contains("not a CPU number"), "{err}");
 }
 
 #[test]

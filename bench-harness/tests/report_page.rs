@@ -1,8 +1,8 @@
-//! The report page in a real browser: it says nothing on the console, shows itself in light and dark, and every point is
-//! where it belongs.
+//! Tests the HTML report in a real browser: no console output, correct rendering in light and dark mode, and
+//! every point inside its plot.
 //!
-//! Needs Chromium (BENCH_BROWSER names another path); without one the test says so and passes, unless REQUIRE=1.
-//! BENCH_SCREENSHOTS names a folder to keep the page and its pictures in.
+//! Needs Chromium; BENCH_BROWSER overrides its path. Without a browser the tests print a notice and pass,
+//! unless REQUIRE=1. BENCH_SCREENSHOTS names a directory in which to keep the page and its screenshots.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "a test of files and a browser")]
 
@@ -21,9 +21,9 @@ const RECORDS: u64 = 10_000;
 const SECONDS: usize = 20;
 const WIDTH: usize = 1200;
 const HEIGHT: usize = 5600;
-/// As on a telephone, as far as a browser's window goes.
+/// A phone-like width, as narrow as a browser window can be.
 const NARROW: usize = 500;
-/// Of a laptop's window.
+/// The height of a laptop's browser window.
 const SCREEN_HEIGHT: f64 = 800.0;
 
 #[test]
@@ -45,17 +45,17 @@ fn the_page_is_whole_in_a_browser_in_light_and_dark() {
 #[test]
 fn the_answer_of_the_published_comparison_needs_no_scrolling() {
     let Some(browser) = browser_or_excuse() else { return };
-    let folder = Folder::new("answer");
+    let folder = Folder::new("overview");
     let results = Path::new(env!("CARGO_MANIFEST_DIR")).join("results");
     let page =
         report(&["paced", "small", "durable", "lagging", "sweep"].map(|it| results.join(it)), &folder.0);
     let found = probe(&browser, &with_probe(&page), "light", WIDTH, &folder.0);
-    assert_eq!(found["answer"]["is_cut"], false);
-    assert!(found["answer"]["bottom"].as_f64().unwrap() < SCREEN_HEIGHT, "{}", found["answer"]);
+    assert_eq!(found["overview"]["is_clipped"], false);
+    assert!(found["overview"]["bottom"].as_f64().unwrap() < SCREEN_HEIGHT, "{}", found["overview"]);
 }
 
-/// Two targets in three rounds and one more run that may not be used; then a sweep of which one target does not hold
-/// the highest rate; then groups without records.
+/// Builds a report from three rounds of two targets plus one invalid run, a sweep whose highest rate one
+/// target does not sustain, and `groups` results.
 fn make_page(folder: &Path) -> PathBuf {
     let late = || json!({"kind": "invalid", "why": "the generator was late"});
     let valid = || json!({"kind": "valid"});
@@ -173,7 +173,7 @@ fn percentiles(step_ns: u64) -> Value {
     })
 }
 
-/// Runs in the page, in a copy made for it: the page itself has no script.
+/// A script injected into a copy of the page to inspect it. The real page has no script.
 const PROBE: &str = r#"
   const plots = {};
   const stray = [];
@@ -189,10 +189,10 @@ const PROBE: &str = r#"
     }
   }
   const numbers = [...document.querySelectorAll('td.n')];
-  const answer = document.querySelector('.wide');
+  const overview = document.querySelector('.wide');
   const found = {
     plots, stray,
-    answer: { bottom: answer.getBoundingClientRect().bottom, is_cut: answer.scrollWidth > answer.clientWidth },
+    overview: { bottom: overview.getBoundingClientRect().bottom, is_clipped: overview.scrollWidth > overview.clientWidth },
     scheme: matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light',
     left: numbers.filter(it => getComputedStyle(it).textAlign !== 'right').length,
     numbers: numbers.length,
@@ -217,12 +217,13 @@ fn with_probe(page: &Path) -> PathBuf {
 
 fn check_probe(found: &Value, scheme: &str) {
     assert_eq!(found["scheme"], scheme);
-    // Four nines in tenths and the beginning; two lines of latency, one of the rate; user and system.
+    // Per target: four nines with ten points each plus the origin, two latency lines, one rate line, and user
+    // and system bars.
     let (percentiles, latency, rate, cpu) = (2 * 41, 2 * 2 * SECONDS, 2 * SECONDS, 2 * 2);
     let expected = json!({
         "m0w0-ack": percentiles, "m0w0-e2e": percentiles, "m0w0-time": latency, "m0w0-rate": rate, "m0w0-cpu": cpu,
         "m0w1-ack": percentiles, "m0w1-e2e": percentiles, "m0w1-time": latency, "m0w1-rate": rate, "m0w1-cpu": cpu,
-        // Three rates, of which one target holds two; and a cross.
+        // One target sustains three rates and the other two; its invalid run is a cross.
         "m0w1-knee": 3 + 2, "m0w1-throughput": 3 + 2 + 1,
     });
     assert_eq!(found["plots"], expected);
@@ -238,7 +239,7 @@ fn probe(browser: &Path, page: &Path, scheme: &str, width: usize, folder: &Path)
     let output = run(browser, scheme, width, folder, &["--dump-dom".into()], page);
     let text = String::from_utf8_lossy(&output.stdout);
     let found = text.split_once("FOUND").and_then(|(_, rest)| rest.split_once("END"));
-    // The probe's own text stands in the page before what it found.
+    // The script's source precedes its output in the DOM, so use the last match.
     let found = text.rsplit_once(">FOUND").and_then(|(_, rest)| rest.split_once("END")).or(found);
     let (found, _) = found.unwrap_or_else(|| panic!("the probe did not run:\n{text}"));
     serde_json::from_slice(&STANDARD.decode(found).unwrap()).unwrap()
@@ -276,7 +277,7 @@ fn run(browser: &Path, scheme: &str, width: usize, folder: &Path, more: &[String
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let stderr = String::from_utf8_lossy(&output.stderr);
     let said: Vec<&str> = stderr.lines().filter(|line| line.contains("CONSOLE")).collect();
-    assert_eq!(said, [""; 0], "on the console");
+    assert_eq!(said, [""; 0], "unexpected console output");
     output
 }
 
@@ -318,7 +319,7 @@ fn check_picture(picture: &Picture, scheme: &str) {
     let brightness = sum as f64 / (picture.pixels.len() * 3 * 255) as f64;
     let is_right = if scheme == "dark" { brightness < 0.3 } else { brightness > 0.8 };
     assert!(is_right, "{scheme}: brightness {brightness:.2}");
-    // Ink in every fourth of the page: nothing is missing below a certain point.
+    // Every quarter of the page must have content, so that a truncated page is detected.
     let ground = picture.pixels[0];
     for part in picture.pixels.chunks(picture.pixels.len() / 4) {
         let ink = part.iter().filter(|pixel| **pixel != ground).count();
@@ -333,7 +334,7 @@ struct Picture {
 }
 
 impl Picture {
-    /// PNG of 8 bits, with or without alpha, not interlaced: what browsers write.
+    /// Decodes what browsers write: a non-interlaced 8-bit PNG, with or without alpha.
     fn read(bytes: &[u8]) -> Self {
         assert_eq!(&bytes[..8], b"\x89PNG\r\n\x1a\n");
         let number = |at: usize| u32::from_be_bytes(bytes[at..at + 4].try_into().unwrap()) as usize;
@@ -393,7 +394,7 @@ fn unfiltered(filter: u8, line: &[u8], above: &[u8], step: usize) -> Vec<u8> {
     out
 }
 
-/// Gone when dropped.
+/// A temporary directory, removed on drop.
 struct Folder(PathBuf);
 
 impl Folder {

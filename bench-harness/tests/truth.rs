@@ -1,4 +1,4 @@
-//! The harness itself is measured: by a broker whose delays and faults are known.
+//! Tests the accuracy of the harness against a fake broker with known delays and faults.
 #![allow(clippy::disallowed_methods, reason = "an ordinary program is tested over ordinary sockets")]
 #![allow(clippy::unwrap_used, reason = "a test may stop at anything that is not as it should be")]
 
@@ -19,10 +19,10 @@ use broker::{Behaviour, FakeBroker};
 #[path = "truth/broker.rs"]
 mod broker;
 
-/// Who measures time has the machine for itself, as far as these tests go.
+/// Timing-sensitive tests take the write lock to run alone; all others take the read lock.
 static MACHINE: RwLock<()> = RwLock::new(());
 
-/// One run in a folder of its own.
+/// The output and result of one `millstream-bench run`.
 #[derive(Debug)]
 struct Run {
     output: Output,
@@ -39,7 +39,7 @@ fn run(name: &str, bootstrap: &str, workload: &str, arguments: &[&str]) -> Run {
     run_and(name, bootstrap, workload, arguments, |_| {})
 }
 
-/// Does something to a run while it runs.
+/// Runs a workload, and calls `act` with the harness's process ID while it runs.
 fn run_and(name: &str, bootstrap: &str, workload: &str, arguments: &[&str], act: impl FnOnce(Pid)) -> Run {
     let folder = folder(name);
     let (workload_file, result_file) = (folder.join("workload.toml"), folder.join("result.json"));
@@ -79,10 +79,10 @@ impl Run {
         if self.outcome() == "valid" { Ok(()) } else { Err(self.result["outcome"].to_string()) }
     }
 
-    /// For what is not about time: every record is there, even if a busy machine made the generator late.
+    /// Asserts that no record failed or was lost or corrupt. Generator lag on a busy host is tolerated.
     fn expect_sound(&self) {
-        let why = self.result["outcome"]["why"].as_str().unwrap_or("the generator");
-        assert!(why.split("; ").all(|why| why.starts_with("the generator")), "{why}");
+        let why = self.result["outcome"]["why"].as_str().unwrap_or("the load generator");
+        assert!(why.split("; ").all(|why| why.starts_with("the load generator")), "{why}");
         assert_eq!(self.count("sent"), self.count("acked"));
         for fault in ["failed", "lost", "corrupted"] {
             assert_eq!(self.count(fault), 0, "{fault}: {}", self.result["records"]);
@@ -106,12 +106,13 @@ fn within_a_hundredth(what: &str, found_us: f64, true_ns: i64) -> Result<(), Str
     is_within.then_some(()).ok_or_else(|| format!("{what}: {found_us} µs, and the broker saw {true_us} µs"))
 }
 
-/// Of values that rise.
+/// Returns a quantile of sorted values.
 fn quantile(values: &[i64], quantile: f64) -> i64 {
     values[((quantile * values.len() as f64).ceil() as usize).clamp(1, values.len()) - 1]
 }
 
-/// A machine that is busy with other things may wake a client late, now and then; a harness that is wrong always is.
+/// Runs a timing-sensitive check alone and with retries. A busy host causes occasional failures, but a wrong
+/// harness always fails.
 fn in_a_quiet_moment(measure: impl Fn() -> Result<(), String>) {
     let _machine = MACHINE.write().unwrap_or_else(PoisonError::into_inner);
     try_again(measure);
@@ -127,9 +128,9 @@ fn unless(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String>
     if holds { Ok(()) } else { Err(otherwise()) }
 }
 
-/// A hundred producers, each on a connection whose answers take a time of their own: 80 of them 400 ms, 18 of them 1 s and 2 of
-/// them 2 s, so that every percentile is known; and the broker notes when it really answered, so that nothing but the harness is
-/// judged.
+/// A hundred producers each have a connection with a fixed response delay: 400 ms for 80, 1 s for 18 and 2 s
+/// for 2, so every percentile is known. The broker records its actual response times, so only the harness is
+/// tested.
 #[test]
 fn percentiles_are_those_that_were_injected() {
     let delays = [(80, 400), (18, 1_000), (2, 2_000)];
@@ -142,7 +143,7 @@ fn percentiles_are_those_that_were_injected() {
             FakeBroker::start(Behaviour { delays: delays.clone(), notes: true, ..Default::default() });
         let run = run("percentiles", &broker.address.to_string(), workload, &["--threads", "1"]);
         run.expect_sound();
-        // Acknowledgements are compared with what the broker saw. A machine that wakes the reader late has no part in them.
+        // Only acknowledgement latencies are compared with the broker's, so reader lag is tolerated.
         let why = run.result["outcome"]["why"].as_str().unwrap_or_default();
         let is_on_time = why.split("; ").all(|why| why.is_empty() || why.contains("in reading"));
         unless(is_on_time, || why.to_owned())?;
@@ -156,11 +157,11 @@ fn percentiles_are_those_that_were_injected() {
             ("max_us", 1.0, 2_000),
         ] {
             let true_ns = quantile(&truth, share);
-            assert!(true_ns >= injected_ms * 1_000_000, "{percentile}: the broker answered early");
+            assert!(true_ns >= injected_ms * 1_000_000, "{percentile}: the broker responded early");
             within_a_hundredth(percentile, run.ack(percentile), true_ns)?;
         }
         within_a_hundredth("mean", run.ack("mean_us"), truth.iter().sum::<i64>() / 3_000)?;
-        // Delivered long before they were acknowledged: consumers of this broker see records at once.
+        // This broker exposes records immediately, so they are delivered long before they are acknowledged.
         let delivered = run.histogram("end_to_end");
         assert_eq!(delivered.len(), 3_000);
         let p50_ns = delivered.value_at_quantile(0.5);
@@ -168,7 +169,8 @@ fn percentiles_are_those_that_were_injected() {
     });
 }
 
-/// Whoever waits for an answer before asking again sees one late answer here. There are 10,000.
+/// Coordinated omission: a closed-loop client would see one slow response here, but 10,000 records are
+/// delayed.
 #[test]
 fn a_pause_of_a_second_is_ten_thousand_late_records() {
     let pause = Some((Duration::from_secs(2), Duration::from_secs(1)));
@@ -181,7 +183,7 @@ fn a_pause_of_a_second_is_ten_thousand_late_records() {
         let (found, truth) = (run.histogram("ack"), broker.latencies(40_000));
         assert_eq!(found.len(), 40_000);
         within_a_hundredth("max", run.ack("max_us"), quantile(&truth, 1.0))?;
-        // A record that was due when so much of the pause was left is late by as much.
+        // A record's latency equals the part of the pause that remained when it was due.
         for late_ms in [100, 250, 500, 750, 900] {
             let late = found.count_between(late_ms * 1_000_000, u64::MAX);
             let expected = truth.iter().filter(|ns| **ns >= late_ms as i64 * 1_000_000).count() as u64;
@@ -191,7 +193,7 @@ fn a_pause_of_a_second_is_ten_thousand_late_records() {
             })?;
         }
         let worst = run.result["seconds"].as_array().unwrap().iter().map(|second| &second["ack_max_us"]);
-        assert!(worst.filter(|us| us.as_f64().unwrap() > 900_000.0).count() >= 1, "the second shows it too");
+        assert!(worst.filter(|us| us.as_f64().unwrap() > 900_000.0).count() >= 1, "the per-second statistics must show the pause");
         Ok(())
     });
 }
@@ -214,13 +216,13 @@ fn planted_faults_are_found(verify: &[&str]) -> Result<(), String> {
                     [produce]\nrate = 200\n[consume]\nconsumers = 1\n";
     let run = run("planted", &broker.address.to_string(), workload, verify);
     let planted = broker.planted();
-    // A generator that is woken late sends fewer and larger batches.
+    // A lagging load generator sends fewer, larger batches, so fewer faults are injected.
     unless(planted.lost >= 4 && planted.corrupted >= 4, || {
-        format!("hardly anything was planted: {planted:?}")
+        format!("too few faults were injected: {planted:?}")
     })?;
     assert_eq!(run.outcome(), "invalid");
     assert_eq!(run.output.status.code(), Some(1));
-    assert_eq!(run.result["latency"], Value::Null, "what was lost has no latency");
+    assert_eq!(run.result["latency"], Value::Null, "a run with lost records has no latency");
     for (of, planted) in [
         ("lost", planted.lost),
         ("duplicated", planted.duplicated),
@@ -256,7 +258,7 @@ fn every_codec_key_and_arrival_comes_through() {
         let run = run(name, &broker.address.to_string(), &workload, &["--threads", "2", "--verify"]);
         run.expect_sound();
         assert_eq!(run.count("delivered"), 2 * run.count("sent"), "{name}");
-        // A third burst begins 1 s after the beginning, and is over when the 1.2 s are.
+        // The third burst starts after 1 s and finishes within the 1.2 s of the run.
         let expected = if name == "burst" { 3_000 } else { 2_400 };
         if produce.contains("rate") {
             assert!(run.count("acked").abs_diff(expected) < 250, "{name}: {}", run.count("acked"));
@@ -305,7 +307,7 @@ fn what_is_forgotten_is_gone(consumers: u64) -> Result<(), String> {
     );
     let run = run("forgets", &broker.address.to_string(), &workload, &["--verify"]);
     let forgotten = broker.planted().lost;
-    unless(forgotten >= 100, || format!("only {forgotten} were there to forget"))?;
+    unless(forgotten >= 100, || format!("only {forgotten} records were available to drop"))?;
     assert_eq!(run.outcome(), "invalid");
     assert_eq!((run.count("failed"), run.count("sent")), (0, run.count("acked")));
     let gone: u64 = run
@@ -316,9 +318,10 @@ fn what_is_forgotten_is_gone(consumers: u64) -> Result<(), String> {
         })
         .sum();
     assert!(gone <= forgotten, "{gone} of {forgotten}: {}", run.errors());
-    // Answers to the last of them may have been lost with the connection; those records were sent again.
+    // The last acknowledgements may have been lost with the connection; those records were resent.
     unless(gone + 10 >= forgotten, || format!("{gone} of {forgotten}: {}", run.errors()))?;
-    // A consumer whose place is gone goes on at the end, and may leave out what came meanwhile.
+    // A consumer whose offset is out of range resumes at the log end, and may skip records appended
+    // meanwhile.
     assert!(run.count("lost") >= gone, "{gone} are gone");
     assert!(consumers > 0 || run.count("lost") == gone);
     Ok(())
@@ -336,8 +339,8 @@ fn a_broker_that_dies_leaves_an_incomplete_result() {
     assert!(began.elapsed() < Duration::from_secs(20), "it gave up after {:?}", began.elapsed());
     assert_eq!(run.outcome(), "incomplete");
     assert_eq!(run.output.status.code(), Some(1));
-    assert!(run.errors().contains("no answer from"), "{}", run.errors());
-    assert!(run.count("acked") > 1_000, "what was measured is kept");
+    assert!(run.errors().contains("no response from"), "{}", run.errors());
+    assert!(run.count("acked") > 1_000, "partial results must be kept");
     assert!(!run.result["seconds"].as_array().unwrap().is_empty());
 }
 
@@ -385,13 +388,13 @@ fn a_generator_that_was_stopped_for_a_while_says_so() {
         kill_process(pid, Signal::CONT).unwrap();
     });
     assert_eq!(run.outcome(), "invalid");
-    assert!(run.errors().contains("the generator"), "{}", run.errors());
+    assert!(run.errors().contains("the load generator"), "{}", run.errors());
     assert!(run.result["generator"]["lag"]["max_us"].as_f64().unwrap() >= 450_000.0);
     assert_eq!(run.result["generator"]["is_only_late"], true);
     assert_eq!((run.count("lost"), run.count("sent")), (0, run.count("acked")));
 }
 
-/// The batch that is refused comes after those that were under way with it, unless it travels alone.
+/// A rejected batch is resent after the others that were in flight, unless only one request may be in flight.
 #[test]
 fn what_is_sent_again_without_idempotence_is_out_of_order_and_that_is_said() {
     let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
@@ -412,7 +415,7 @@ fn what_is_sent_again_is_out_of_order(in_flight: u32) -> Result<(), String> {
     let said = String::from_utf8_lossy(&run.output.stdout).contains("not idempotent");
     assert_eq!(said, run.count("reordered") > 0);
     assert!(in_flight > 1 || !said, "{}", run.result["records"]);
-    // Unless the generator was not woken until it heard of the refusal.
+    // A lagging load generator may have had no other batch in flight when it saw the error.
     unless(said || in_flight == 1, || "nothing was out of order".to_owned())
 }
 

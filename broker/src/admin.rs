@@ -1,5 +1,5 @@
-//! The control thread: HTTP for metrics and health, and systemd's watchdog, off the cores. It asks each core by message, so
-//! a stuck core shows as an unhealthy broker.
+//! The control thread, which serves HTTP (metrics and health checks) and feeds systemd's watchdog outside the
+//! cores. It queries each core through its mailbox, so a stuck core makes the broker unhealthy.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -35,7 +35,7 @@ use encrypted::Encrypted;
 use limited::Limited;
 use login::Peer;
 
-/// A core that does not answer within this is stuck.
+/// A core that does not respond within this time is considered stuck.
 const CORE_ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 
 /// The running control thread.
@@ -46,7 +46,7 @@ pub(crate) struct Control {
 }
 
 impl Control {
-    /// Where HTTP is served, if it is.
+    /// The bound HTTP address, if HTTP is enabled.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         self.address
     }
@@ -61,7 +61,7 @@ impl Control {
     }
 }
 
-/// Starts the control thread, if anybody wants to know how the broker is: by HTTP, or as systemd does.
+/// Starts the control thread if HTTP or systemd's watchdog is enabled.
 pub(crate) fn start(config: &Config, handle: Handle) -> io::Result<Control> {
     let patience = systemd::patience();
     if config.http.is_none() && patience.is_none() {
@@ -83,7 +83,8 @@ pub(crate) fn start(config: &Config, handle: Handle) -> io::Result<Control> {
         if let Some(listener) = listener {
             runtime.spawn(serve(Limited::new(listener), key, wants_login, handle));
         }
-        // No request is waited for: the cores have ended, and anybody can leave one unfinished.
+        // Do not wait for HTTP requests in flight: the cores have stopped, and any client could hold a
+        // request open.
         let _ = runtime.block_on(stopped);
         runtime.shutdown_timeout(Duration::from_millis(100));
     });
@@ -114,7 +115,7 @@ async fn serve(listener: Limited, key: Option<Key>, wants_login: bool, handle: H
         },
     };
     if let Err(error) = served {
-        tracing::error!(%error, "HTTP ended");
+        tracing::error!(%error, "the HTTP server failed");
     }
 }
 
@@ -135,7 +136,7 @@ async fn metrics(State(handle): State<Handle>, asked: HeaderMap) -> impl IntoRes
     let text = prometheus::text(&cores, &ends);
     let accept: Vec<_> = asked.get_all(header::ACCEPT).iter().filter_map(|it| it.to_str().ok()).collect();
     let accept = accept.join(",");
-    // A browser names HTML, and would save what it does not know as a file.
+    // Browsers accept HTML, and would download an unknown media type instead of displaying it.
     let is_plain = ["text/plain", "text/html"]
         .iter()
         .any(|it| accepted::prefers(&accept, it, "application/openmetrics-text"));
@@ -149,21 +150,21 @@ async fn metrics(State(handle): State<Handle>, asked: HeaderMap) -> impl IntoRes
 async fn alive(State(handle): State<Handle>) -> (StatusCode, String) {
     match silent_core(&handle).await {
         None => (StatusCode::OK, "ok\n".to_owned()),
-        Some(core) => (StatusCode::SERVICE_UNAVAILABLE, format!("core {core} does not answer\n")),
+        Some(core) => (StatusCode::SERVICE_UNAVAILABLE, format!("core {core} does not respond\n")),
     }
 }
 
-/// The first core that did not answer in time.
+/// The first core that does not respond in time.
 async fn silent_core(handle: &Handle) -> Option<usize> {
     ask(handle, 0..handle.cores(), || ()).await.iter().position(Option::is_none)
 }
 
-/// Each core's metrics; none for a core that did not answer in time.
+/// Collects each core's metrics; `None` for a core that does not respond in time.
 async fn measured(handle: &Handle) -> Vec<Option<Snapshot>> {
     ask(handle, 0..handle.cores(), || chores::measure(&here())).await
 }
 
-/// Where the partitions end that groups have committed offsets of.
+/// Collects the end offsets of the partitions for which groups have committed offsets.
 async fn ends(handle: &Handle, cores: &[Option<Snapshot>]) -> prometheus::Ends {
     let committed = cores.iter().flatten().flat_map(|core| &core.groups.committed);
     let wanted: BTreeSet<_> = committed.map(|it| (it.topic.clone(), it.partition)).collect();
@@ -171,7 +172,7 @@ async fn ends(handle: &Handle, cores: &[Option<Snapshot>]) -> prometheus::Ends {
         return prometheus::Ends::new();
     }
     let wanted: Arc<[_]> = wanted.into_iter().collect();
-    // Who was silent is not waited for again: a scraper has little patience.
+    // Skip cores that already timed out, or the scrape itself would time out.
     let answering = (0..handle.cores()).filter(|core| cores[*core].is_some());
     let asked = wanted.clone();
     let found = ask(handle, answering, move || here().ends_of(&asked)).await;
@@ -190,7 +191,7 @@ async fn ends(handle: &Handle, cores: &[Option<Snapshot>]) -> prometheus::Ends {
     ends
 }
 
-/// What each core says; none for a core that did not answer in time.
+/// Runs `query` on each of `cores` and returns the results; `None` for a core that does not respond in time.
 async fn ask<T: Send + 'static>(
     handle: &Handle,
     cores: impl Iterator<Item = usize>,

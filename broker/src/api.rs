@@ -1,4 +1,4 @@
-//! The table of APIs: one line each. ApiVersions, the dispatcher and docs/protocol-support.md read it.
+//! The API table and request dispatch. ApiVersions and docs/protocol-support.md are derived from the table.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -82,13 +82,14 @@ mod unregister_controller;
 mod update_features;
 mod write_txn_markers;
 
-/// One API that this broker serves completely.
+/// A Kafka API that this broker implements in full, with its handler.
 pub(crate) struct Api {
     pub(crate) key: ApiKey,
     handle: fn(&Rc<Shard>, &Caller, Request<Bytes>) -> Reply,
 }
 
-/// Every API served here; nothing else is advertised, but for what only members of a cluster forward.
+/// Every API that this broker serves. The only others advertised are those that a cluster member forwards to
+/// the controllers.
 pub(crate) const APIS: &[Api] = &[
     Api { key: ApiKey::Produce, handle: produce::handle },
     Api { key: ApiKey::Fetch, handle: fetch::handle },
@@ -223,7 +224,7 @@ pub(crate) const APIS: &[Api] = &[
     },
 ];
 
-/// A request's header; kept until its answer is written.
+/// A request header, kept until the response is written.
 #[derive(Clone, Debug)]
 pub(crate) struct Header {
     pub(crate) key: ApiKey,
@@ -235,58 +236,59 @@ pub(crate) struct Header {
 #[derive(Clone, Debug)]
 pub(crate) struct Request<Body> {
     pub(crate) header: Header,
-    /// client.id as it came; empty if there was none.
+    /// The `client.id` as sent; empty if it was null.
     pub(crate) client_id: Bytes,
     pub(crate) body: Body,
 }
 
-/// What a handler gives back. All it does before returning is the ordered part: the next request of
-/// the connection is handled only after that. Answers are written in the order of the requests.
+/// The result of a handler. Everything a handler does before it returns is the *ordered part*: the
+/// connection's next request is handled only afterwards. Responses are written in request order.
 pub(crate) enum Reply {
     Now(Response),
-    /// The waiting part; it must not resolve to another `Later`.
+    /// The *waiting part*, which completes asynchronously. It must not resolve to another `Later`.
     Later(LocalFuture<'static, Self>),
-    /// Produce with acks=0.
+    /// No response, for Produce with acks=0.
     Nothing,
     Close(Reason),
-    /// An answer, after which the connection closes.
+    /// A final response, after which the connection is closed.
     Last(Response),
 }
 
-/// Why a connection is closed from our side.
+/// Why the broker closes a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
     Undecodable(DecodeError),
     UnknownApi,
     UnsupportedVersion,
-    /// An error on a produce with acks=0 has no other way to be told.
+    /// A Produce with acks=0 failed. It has no response, so closing is the only way to signal the error.
     ProduceFailed,
-    /// A message of ours that cannot be said in the version asked.
+    /// The response cannot be encoded in the requested version.
     Unanswerable,
-    /// It has not logged in, and asks for something else; or its time is over.
+    /// The client sent an ordinary request before authenticating, or after its session expired.
     NotLoggedIn,
     LoginFailed,
 }
 
-/// Partitions that one request has looked up or changed. Each costs the broker ten times the bytes of its name here.
+/// Most partitions that one request may look up or change. Each costs the broker ten times the bytes that it
+/// takes in the request.
 const PARTITIONS_MAX: usize = 250_000;
 
-/// Why a request over these partitions, by topic, is not served; None if it is.
+/// Takes the partition count of each topic, and returns the rejection if the total exceeds `PARTITIONS_MAX`.
 fn too_many(partitions: impl Iterator<Item = usize>) -> Option<Reply> {
     (partitions.sum::<usize>() > PARTITIONS_MAX)
         .then_some(Reply::Close(Reason::Undecodable(DecodeError::TooHeavy)))
 }
 
-/// Groups that one request may name: each is a question to a core, and an answer.
+/// Most groups that one request may name. Each costs a round trip to a core.
 const GROUPS_MAX: usize = 25_000;
 
-/// Why a request over so many groups is not served; None if it is.
+/// Returns the rejection if `count` exceeds `GROUPS_MAX`.
 fn too_many_groups(count: usize) -> Option<Reply> {
     (count > GROUPS_MAX).then_some(Reply::Close(Reason::Undecodable(DecodeError::TooHeavy)))
 }
 
 impl Header {
-    /// The response header, which follows the frame's length.
+    /// Writes the response header, which follows the frame's length prefix.
     fn write(&self, writer: &mut Writer) {
         writer.i32(self.correlation_id);
         if self.key.response_header_version(self.version) >= 1 {
@@ -294,17 +296,18 @@ impl Header {
         }
     }
 
-    /// The framed answer, or a closed connection if it cannot be said in this version.
+    /// Encodes `message` as the response. Closes the connection if it cannot be encoded in the request's
+    /// version.
     pub(crate) fn reply<M: Message>(&self, message: &M) -> Reply {
         self.reply_in(message, self.version)
     }
 
-    /// As [`Header::reply`] with the body in another version than the request's.
+    /// Like [`Header::reply`], but encodes the body in `version` instead of the request's version.
     pub(crate) fn reply_in<M: Message>(&self, message: &M, version: i16) -> Reply {
         self.reply_with(|writer| message.encode(writer, version))
     }
 
-    /// As [`Header::reply`] with the body that `write_body` encodes.
+    /// Like [`Header::reply`], with the body encoded by `write_body`.
     fn reply_with(&self, write_body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>) -> Reply {
         let encoded = Response::encode(|writer| {
             self.write(writer);
@@ -313,7 +316,7 @@ impl Header {
         encoded.map_or_else(|error| self.unanswerable(&error), Reply::Now)
     }
 
-    /// An answer whose body is encoded already, and may be others' too.
+    /// Replies with an already encoded body, which may be shared with other responses.
     pub(crate) fn reply_shared(&self, body: Result<Bytes, EncodeError>) -> Reply {
         let body = match body {
             Ok(body) => body,
@@ -322,19 +325,20 @@ impl Header {
         let mut writer = Writer::with_capacity(16);
         writer.i32(0);
         self.write(&mut writer);
-        let length = i32::try_from(writer.len() - 4 + body.len()).expect("an answer under 2 GiB");
+        let length = i32::try_from(writer.len() - 4 + body.len()).expect("a response is smaller than 2 GiB");
         writer.written_mut()[..4].copy_from_slice(&length.to_be_bytes());
         Reply::Now(Response { parts: vec![writer.into_bytes(), body] })
     }
 
-    /// What we have to say cannot be said in the version asked: our mistake.
+    /// Logs that a response cannot be encoded in the requested version, which is a broker bug, and closes the
+    /// connection.
     fn unanswerable(&self, error: &EncodeError) -> Reply {
-        tracing::error!(api = self.key.name(), version = self.version, %error, "answer cannot be encoded");
+        tracing::error!(api = self.key.name(), version = self.version, %error, "failed to encode response");
         Reply::Close(Reason::Unanswerable)
     }
 }
 
-/// One whole frame, without its length, to the handler of its API.
+/// Passes one complete frame, without its length prefix, to the handler of its API.
 pub(crate) fn dispatch(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Reply {
     if caller.identity.borrow().login.is_bare() {
         return sasl_authenticate::handle_bare(shard, caller, frame);
@@ -357,14 +361,15 @@ pub(crate) fn dispatch(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Repl
     }
 }
 
-/// Kafka: the controller is not asked for tokens by who may have none.
+/// Kafka: a delegation token request is not forwarded to the controller if the caller may not use tokens.
 fn keeps_tokens_from(shard: &Shard, caller: &Caller, key: ApiKey) -> bool {
     const TOKENS: [ApiKey; 3] =
         [ApiKey::CreateDelegationToken, ApiKey::RenewDelegationToken, ApiKey::ExpireDelegationToken];
     TOKENS.contains(&key) && shard.tokens(caller).is_err()
 }
 
-/// What a client hears last. Kafka: not at once, so that who guesses has to wait.
+/// Sends the final reply of a failed authentication. Kafka: the reply is delayed, to slow down password
+/// guessing.
 fn login_failed(shard: &Shard, last: Reply) -> Reply {
     Reply::Later(Box::pin(last_word(shard.config.login_failed_delay, last)))
 }
@@ -377,7 +382,7 @@ async fn last_word(delay: Duration, last: Reply) -> Reply {
     }
 }
 
-/// What a producer is told that was replaced: by an error that says so, if its version knows it.
+/// Maps PRODUCER_FENCED to INVALID_PRODUCER_EPOCH for request versions that predate it.
 fn fenced(error: ErrorCode, is_known: bool) -> ErrorCode {
     match error {
         ErrorCode::PRODUCER_FENCED if !is_known => ErrorCode::INVALID_PRODUCER_EPOCH,
@@ -385,7 +390,7 @@ fn fenced(error: ErrorCode, is_known: bool) -> ErrorCode {
     }
 }
 
-/// Fresh random ids for topics.
+/// Generates `count` random ids, for topics and other new objects.
 fn random_ids(count: usize) -> Vec<Uuid> {
     let host = host();
     let id = || {
@@ -398,8 +403,8 @@ fn random_ids(count: usize) -> Vec<Uuid> {
     (0..count).map(|_| id()).collect()
 }
 
-/// The highest version whose request header has no tags, by API; ApiVersions of an unknown version is
-/// let through, since it is answered and not closed.
+/// Parses the request header. An unsupported version closes the connection, except for ApiVersions, which
+/// responds with an error.
 fn parse(frame: Bytes) -> Result<Request<Bytes>, Reply> {
     let mut reader = Reader::new(&frame);
     let undecodable = |error| Reply::Close(Reason::Undecodable(error));
@@ -421,16 +426,18 @@ fn parse(frame: Bytes) -> Result<Request<Bytes>, Reply> {
     Ok(Request { header, client_id, body: frame.slice(start..) })
 }
 
-/// What is asked of a group, and how its answer becomes the API's.
+/// Describes a call to the group coordinator: how a request becomes a command, and how the coordinator's
+/// reply or an error becomes the API's response.
 struct GroupQuestion<Asking, Answer> {
     command: fn(Asked<Asking>) -> Command,
-    /// None: the answer to another command.
+    /// Extracts the response; `None` if the reply belongs to another command.
     answer: fn(GroupReply) -> Option<Answer>,
     refused: fn(ErrorCode) -> Answer,
 }
 
 impl<Asking: Send + 'static, Answer: 'static> GroupQuestion<Asking, Answer> {
-    /// Asks the group on its core. What is asked has its place among what is asked of that core when this returns.
+    /// Sends the request to the group's coordinator core. By the time this returns, the request is ordered
+    /// among the other requests to that core.
     fn ask(
         &self,
         shard: &Rc<Shard>,
@@ -447,7 +454,7 @@ impl<Asking: Send + 'static, Answer: 'static> GroupQuestion<Asking, Answer> {
         );
         Box::pin(async move {
             match asking.await {
-                Ok(reply) => answer(reply).expect("a group answers what it was asked"),
+                Ok(reply) => answer(reply).expect("the coordinator's reply matches the command"),
                 Err(error) => refused(error),
             }
         })
@@ -455,13 +462,13 @@ impl<Asking: Send + 'static, Answer: 'static> GroupQuestion<Asking, Answer> {
 }
 
 impl<Asking, Answer: 'static> GroupQuestion<Asking, Answer> {
-    /// The answer for who may not ask.
+    /// Returns the error response without calling the coordinator, for an unauthorized caller.
     fn refuse(&self, error: ErrorCode) -> LocalFuture<'static, Answer> {
         Box::pin(std::future::ready((self.refused)(error)))
     }
 }
 
-/// Who asks a group, and in which version of the API.
+/// The client that sends a group request, and the request's API version.
 #[derive(Clone)]
 struct Asker {
     version: i16,
@@ -471,7 +478,7 @@ struct Asker {
 impl Asker {
     fn of<Body>(caller: &Caller, request: &Request<Body>) -> Self {
         let id = String::from_utf8_lossy(&request.client_id).into_owned();
-        // Kafka: an address as Java writes it, after the host's name that it does not know.
+        // Kafka: Java's `InetAddress` format, `hostname/address`, with the host name unresolved and so empty.
         let host = format!("/{}", caller.peer.ip());
         Self { version: request.header.version, client: Client { id, host, principal: caller.principal() } }
     }
@@ -519,12 +526,12 @@ mod tests {
         }
     }
 
-    /// docs/protocol-support.md, from the table.
+    /// Generates docs/protocol-support.md from the API table.
     fn support() -> String {
         let mut text = String::from(
-            "# Protocol support\n\nWhat ApiVersions advertises, which is exactly what is served. Generated from the table in\n\
-             `broker/src/api.rs`; `UPDATE_DOCS=1 cargo test -p broker` writes it anew.\n\n\
-             | API | key | versions | Apache Kafka 4.4 |\n|--|--|--|--|\n",
+            "# Protocol support\n\nApiVersions advertises exactly the APIs that are served. This page is \
+             generated from the table in\n`broker/src/api.rs`; `UPDATE_DOCS=1 cargo test -p broker` \
+             regenerates it.\n\n| API | key | versions | Apache Kafka 4.4 |\n|--|--|--|--|\n",
         );
         for key in ApiKey::all().filter(|key| key.is_for_broker()) {
             let served = APIS.iter().any(|api| api.key == key) || OF_MEMBERS_ONLY.contains(&key);
@@ -535,9 +542,11 @@ mod tests {
             text.push_str(&format!("| {} | {} | {ours} | {theirs} |\n", key.name(), key as i16));
         }
         text.push_str(
-            "\nProduce is advertised from 0 and answers from 3, as Apache Kafka does: some clients compress only where 0 is offered.\n\
-             GetTelemetrySubscriptions and PushTelemetry are advertised where `http_listen` is set, which shows what clients push.\n\
-             AddRaftVoter and RemoveRaftVoter are advertised by members of a cluster, which forward them to its controllers.\n",
+            "\nProduce is advertised from version 0 but served from version 3, as in Apache Kafka: some \
+             clients compress only if 0 is offered.\nGetTelemetrySubscriptions and PushTelemetry are \
+             advertised if `http_listen` is set, because pushed metrics are exposed there.\nAddRaftVoter \
+             and RemoveRaftVoter are advertised by members of a cluster, which forward them to its \
+             controllers.\n",
         );
         text
     }

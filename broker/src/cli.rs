@@ -1,4 +1,4 @@
-//! The command line: one binary is server and client.
+//! The command line interface. One binary is both the server and the client tools.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -45,16 +45,16 @@ pub(crate) mod exit {
     pub(crate) const UNREACHABLE: u8 = 4;
 }
 
-/// What a batch may unpack to.
+/// The maximum decompressed size of a record batch.
 const UNPACKED_BYTES_MAX: usize = i32::MAX as usize;
 
 #[derive(Parser)]
 #[command(
     name = "millstream",
     version,
-    about = "A Kafka broker for the shape of one real machine",
+    about = "A Kafka-compatible broker, built on thread-per-core and io_uring",
     propagate_version = true,
-    after_help = "Exit codes: 0 done, 1 failed, 2 wrong usage, 4 no broker could be reached."
+    after_help = "Exit codes: 0 success, 1 failure, 2 usage error, 4 no broker could be reached."
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -67,43 +67,43 @@ enum Command {
     Start(start::Arguments),
     /// List, create, describe and delete topics
     Topic(topic::Arguments),
-    /// List and describe consumer groups, reset their offsets, delete them
+    /// List, describe and delete consumer groups, and reset their offsets
     Group(group::Arguments),
-    /// List, add and remove users who log in with a password
+    /// Manage SCRAM users and their passwords
     User(user::Arguments),
-    /// List and describe transactions, abort them
+    /// List, describe and abort transactions
     Transaction(transaction::Arguments),
-    /// Say who may do what
+    /// Manage ACLs
     Acl(acl::Arguments),
-    /// Send records, one for each line of standard input or a file
+    /// Produce records, one per line of standard input or a file
     Produce(produce::Arguments),
-    /// Print the records of a topic
+    /// Consume and print the records of a topic
     Consume(consume::Arguments),
-    /// Look at log files offline
+    /// Inspect and verify log files, and manage data directories
     Log(log::Arguments),
-    /// Check configuration files; show and change settings of topics, groups and brokers
+    /// Validate configuration files; show and change the settings of topics, groups and brokers
     Config(config::Arguments),
-    /// List, set and remove quotas of users, clients and addresses
+    /// Manage quotas of users, client IDs and IP addresses
     Quota(quota::Arguments),
-    /// See how a cluster is, move its partitions between brokers, spread the load anew
+    /// Show cluster health, reassign partitions and rebalance the load
     Cluster(cluster::Arguments),
-    /// Show what each core of a running broker gets of its CPU, and which interrupts come there
+    /// Show the CPU time and the interrupts of each core of a running broker
     Cores(cores::Arguments),
-    /// Tell what lies in data directories of Apache Kafka or Millstream, and what a broker will make of it
+    /// Check whether a broker can start on data directories of Apache Kafka or Millstream
     CheckDataDir(check_data_dir::Arguments),
     /// Replay commit logs after a crash, so that Apache Kafka can use the data directories
     Recover(recover::Arguments),
-    /// Give data directories an identity before the first start
+    /// Format data directories with a cluster ID and node ID before the first start
     Format(format::Arguments),
-    /// Print a shell's completion script
+    /// Print a shell completion script
     #[command(after_help = "Examples:
   millstream completions bash > /etc/bash_completion.d/millstream
   millstream completions fish > ~/.config/fish/completions/millstream.fish")]
     Completions {
-        /// Whose script
+        /// The shell to generate the script for
         shell: clap_complete::Shell,
     },
-    /// Write the manual's pages, one for each command
+    /// Generate man pages, one per command
     ManPages(man_pages::Arguments),
 }
 
@@ -135,7 +135,8 @@ pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
     }
 }
 
-/// A usage error quotes the argument. Beside a secret, that may be the secret or a part that the shell split off.
+/// Hides the argument that a usage error quotes if the command line contains a secret. The quoted argument
+/// may be the secret, or a part of it that the shell split off.
 fn without_secrets(mut error: clap::Error) -> clap::Error {
     let quoted = match error.kind() {
         ErrorKind::UnknownArgument => ContextKind::InvalidArg,
@@ -155,7 +156,7 @@ fn without_secrets(mut error: clap::Error) -> clap::Error {
 }
 
 fn completions(shell: clap_complete::Shell) -> Result<(), Failure> {
-    // Into memory first: the generator does not survive a reader that goes away.
+    // Generate into memory first, because the generator panics if the reader closes the pipe.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Arguments::command(), "millstream", &mut script);
     let mut output = Output::stdout();

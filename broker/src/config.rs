@@ -1,9 +1,9 @@
-//! What the broker was started with: read in layers, checked, and given as values with names.
+//! The broker's static configuration: read in layers, validated, and exposed as typed fields.
 //!
-//! Later layers win: defaults, what a single node needs, `--default`, `--dev`, the file, `KAFKA_` variables
-//! (in the container image), `MILLSTREAM_` variables, the command line. Everything that is wrong is told at
-//! once, with its place; only what Apache Kafka's own file says beyond what there is here is passed over.
-//! Nothing here touches the machine: texts come in, values go out.
+//! Later layers take precedence: defaults, single-node defaults, `--default`, `--dev`, the file, `KAFKA_`
+//! variables (in the container image), `MILLSTREAM_` variables, the command line. All errors are reported
+//! together, each with its location. Only in Apache Kafka's own file are unsupported settings ignored. This
+//! module does no I/O itself: it takes text and returns values.
 
 pub(crate) mod access;
 pub(crate) mod broker_settings;
@@ -55,25 +55,25 @@ use layers::Layers;
 pub(crate) use listeners::{HTTP, HttpListener, Listener};
 use values::{Problem, Values};
 
-/// Everything the broker was started with.
+/// The configuration that the broker was started with.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
     pub(crate) node_id: i32,
     pub(crate) rack: Option<String>,
-    /// The id to give to a new cluster, or to insist on.
+    /// The ID for a new cluster, or the ID that an existing cluster must have.
     pub(crate) cluster_id: Option<String>,
     pub(crate) log_dirs: Vec<PathBuf>,
-    /// Where the metadata log is; in the first of the others, if not said.
+    /// The directory of the metadata log. Defaults to the first of `log_dirs`.
     pub(crate) metadata_log_dir: Option<PathBuf>,
     pub(crate) metadata_log: metadata_log::MetadataLog,
     pub(crate) listeners: Vec<Listener>,
-    /// How clients log in, by the name of each listener that asks them to.
+    /// The SASL settings of each SASL listener, by listener name.
     pub(crate) sasl: BTreeMap<String, sasl::Sasl>,
     pub(crate) delegation_tokens: Option<sasl::DelegationTokens>,
-    /// Of a message before the login is done.
+    /// The maximum size of a message before authentication completes.
     pub(crate) sasl_receive_max_bytes: usize,
     pub(crate) login_failed_delay: Duration,
-    /// None: this process is its own controller, and alone.
+    /// `None` for a standalone node, which is its own controller.
     pub(crate) membership: Option<membership::Membership>,
     pub(crate) replication: replication::Replication,
     pub(crate) quotas: quotas::Windows,
@@ -81,12 +81,12 @@ pub(crate) struct Config {
     pub(crate) http_tls: bool,
     pub(crate) http_login: bool,
     pub(crate) cores: Vec<Core>,
-    /// Clients of cores' own listeners are told of cores.
+    /// Whether each core is advertised as a node to clients of the per-core listeners.
     pub(crate) core_nodes: bool,
     pub(crate) reactor: Kind,
     pub(crate) pinning: Pin,
     pub(crate) durability: Durability,
-    /// Room kept free on each data directory's filesystem.
+    /// The free space to keep on each data directory's filesystem.
     pub(crate) reserve_bytes: u64,
     pub(crate) shutdown_timeout_ms: u64,
     pub(crate) socket_request_max_bytes: usize,
@@ -94,7 +94,7 @@ pub(crate) struct Config {
     pub(crate) connections_max_idle_ms: i64,
     pub(crate) queued_max_request_bytes: usize,
     pub(crate) fetch_max_bytes: i32,
-    /// Of metrics that a client pushes, as they come.
+    /// The maximum size of pushed client metrics, as received.
     pub(crate) telemetry_max_bytes: usize,
     pub(crate) max_incremental_fetch_session_cache_slots: usize,
     pub(crate) max_request_partition_size_limit: i32,
@@ -104,27 +104,28 @@ pub(crate) struct Config {
     pub(crate) log_initial_task_delay_ms: u64,
     pub(crate) log_retention_check_interval_ms: u64,
     pub(crate) groups: GroupSettings,
-    /// The topic that keeps groups, as it is created.
+    /// The definition from which `__consumer_offsets` is created.
     pub(crate) offsets_topic: CreatableTopic,
     pub(crate) transactions: TransactionSettings,
-    /// The topic that keeps transactions, as it is created.
+    /// The definition from which `__transaction_state` is created.
     pub(crate) transactions_topic: CreatableTopic,
-    /// At the start; see [`Config::live_now`].
+    /// The dynamic settings as of startup; see [`Config::current_dynamic`].
     pub(crate) live: Live,
     pub(crate) connection_limits: connections::ConnectionLimits,
-    /// What was said of Kafka's settings, by name: the defaults of topics' settings come from here.
+    /// The static values of Kafka's settings, by name. Topics inherit their defaults from these.
     pub(crate) statics: Overrides,
-    /// All that was said, and where.
+    /// All configured values, with their origins.
     pub(crate) values: Values,
-    /// None: everybody may do everything.
+    /// `None` if authorization is disabled.
     pub(crate) authorizer: Option<Authorizer>,
     pub(crate) audit_log: access::AuditLog,
-    /// For the person who starts the broker: what may be missed, and what has no effect and needs none.
+    /// Messages logged at startup. Warnings are about behavior that the operator may miss; notes are about
+    /// settings that have no effect and need none.
     pub(crate) warnings: Vec<String>,
     pub(crate) notes: Vec<String>,
 }
 
-/// What can change while the broker runs, beyond the defaults of topics and groups.
+/// The settings that can change at runtime, other than the defaults of topics and groups.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Live {
     pub(crate) log_cleaner: LogCleaner,
@@ -133,7 +134,7 @@ pub(crate) struct Live {
     pub(crate) verifies_transactions: bool,
 }
 
-/// `log.cleaner.*`, for all cores together.
+/// The `log.cleaner.*` settings. The limits apply to all cores together.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct LogCleaner {
     pub(crate) enable: bool,
@@ -154,13 +155,13 @@ pub(crate) struct Core {
 /// When a record counts as written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Durability {
-    /// On stable storage.
+    /// Once it is on stable storage.
     Synced,
-    /// Handed to the device: a power cut may undo it.
+    /// Once the device has accepted it. A power loss may still lose it.
     Written,
 }
 
-/// What the command line says over file and environment.
+/// The settings from the command line.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CommandLine {
     pub(crate) dev: bool,
@@ -172,39 +173,40 @@ pub(crate) struct CommandLine {
     pub(crate) shards: Option<usize>,
     /// `key=value`, in the order given.
     pub(crate) settings: Vec<String>,
-    /// As `settings`, but weaker than all other layers.
+    /// Like `settings`, but with lower precedence than all other layers.
     pub(crate) defaults: Vec<String>,
 }
 
-/// All that a configuration is made of.
+/// The inputs from which a configuration is built.
 #[derive(Clone, Debug)]
 pub(crate) struct Sources<'a> {
-    /// The file's path, which may tell its format, and its content.
+    /// The file's path, whose extension may indicate the format, and its content.
     pub(crate) file: Option<(&'a str, &'a [u8])>,
-    /// All variables; those that begin with `MILLSTREAM_` count, and in the image those with `KAFKA_`.
+    /// All environment variables. Those starting with `MILLSTREAM_` are used, and in the container image also
+    /// those starting with `KAFKA_`.
     pub(crate) environment: Vec<(String, String)>,
     pub(crate) command_line: &'a CommandLine,
     /// How many CPUs this process may use.
     pub(crate) cpus: usize,
-    /// What this machine calls itself: told to clients where no listener says better.
+    /// The host name, which is advertised for listeners that do not specify a host.
     pub(crate) host_name: &'a str,
-    /// For `config.providers`.
+    /// File access for `config.providers`.
     pub(crate) read: providers::ReadFile,
     pub(crate) resolve: providers::ResolvePath,
 }
 
-/// Why a configuration is refused, for the person who wrote it.
+/// The problems that make a configuration invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConfigError(pub(crate) Vec<Problem>);
 
-/// Of a topic, where its creator does not say: this node is alone.
+/// The default replication factor on a standalone node.
 const REPLICAS: i16 = 1;
-/// Where cores are nodes, the ids of a broker's begin at its own times this.
+/// With `core_nodes`, the node IDs of a broker's cores start at the broker's ID times this.
 pub(crate) const IDS_PER_BROKER: i32 = 10_000;
-/// Where `queued.max.request.bytes` leaves the limit to us.
+/// The limit used when `queued.max.request.bytes` is -1.
 const QUEUED_REQUEST_BYTES: usize = 512 << 20;
-/// What the decoded form of a request may weigh, for each of its bytes and at most: 100,000 topics weigh less. Some
-/// answers weigh ten times as much as what they answer.
+/// The memory budget of a decoded request: a factor per request byte, a base and a maximum. A request with
+/// 100,000 topics fits. Some responses take ten times as much memory as their request.
 const REQUEST_WEIGHT: usize = 16;
 const REQUEST_WEIGHT_BASE: usize = 64 << 10;
 const REQUEST_WEIGHT_MAX: usize = 16 << 20;
@@ -223,7 +225,7 @@ impl Config {
         }
     }
 
-    /// What the controller's decisions depend on.
+    /// Returns the settings that the controller needs.
     pub(crate) fn controller_settings(&self) -> controller::Settings {
         controller::Settings {
             node_id: self.node_id,
@@ -234,25 +236,26 @@ impl Config {
         }
     }
 
-    /// As far as they were changed since the start.
+    /// Returns the current dynamic settings, including changes since startup.
     pub(crate) fn live_now(&self, image: &Image) -> Live {
         live(&self.values_now(image))
     }
 
-    /// As [`Config::live_now`].
+    /// Returns the current connection limits, including changes since startup.
     pub(crate) fn connection_limits_now(&self, image: &Image) -> connections::ConnectionLimits {
         connections::ConnectionLimits::of(&self.values_now(image), &self.listeners)
     }
 
-    /// With what was set for this broker while it runs, or for all.
+    /// Returns the static values with the dynamic per-broker and cluster-wide overrides applied.
     pub(crate) fn values_now(&self, image: &Image) -> Values {
         self.values_after(image, None)
     }
 
-    /// As [`Config::values_now`], if the dynamic settings stored under this name were replaced by these.
+    /// Like [`Config::current_values`], but as if the overrides of the resource named in `replaced` were the
+    /// given ones.
     pub(crate) fn values_after(&self, image: &Image, replaced: Option<(&str, &Overrides)>) -> Values {
         let node_id = self.node_id.to_string();
-        // The later one wins.
+        // Per-broker overrides come last, so they take precedence.
         let set = ["", node_id.as_str()].into_iter().filter_map(|name| match replaced {
             Some((other, after)) if other == name => Some(after),
             _ => image.configs.of(ResourceKind::Broker, name),
@@ -264,7 +267,7 @@ impl Config {
         self.cores[core].tail_cache_bytes
     }
 
-    /// None if the core has no commit log.
+    /// Returns `None` if the core has no commit log.
     pub(crate) fn commit_log_limits(&self, core: usize) -> Option<storage::commit_log::Limits> {
         Some(self.cores[core].commit_log).filter(|it| it.file_bytes > 0 && it.segment_write_bytes > 0)
     }
@@ -273,7 +276,7 @@ impl Config {
         Duration::from_millis(self.shutdown_timeout_ms)
     }
 
-    /// How much memory a decoded request of so many bytes may take.
+    /// Returns the memory budget for decoding a request of `body_bytes` bytes.
     pub(crate) fn request_weight_max(&self, body_bytes: usize) -> usize {
         REQUEST_WEIGHT_BASE + body_bytes.saturating_mul(REQUEST_WEIGHT).min(REQUEST_WEIGHT_MAX)
     }
@@ -351,18 +354,19 @@ fn build(layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
     })
 }
 
-/// Kafka: -1 is "no limit", which no broker can keep.
+/// Kafka: -1 means "no limit". No broker can honor that, so a default limit applies.
 fn queued_max_request_bytes(values: &Values) -> usize {
     usize::try_from(values.long("queued.max.request.bytes")).unwrap_or(QUEUED_REQUEST_BYTES)
 }
 
-/// How many replicas an internal topic gets: as many as said where there are other brokers.
+/// Returns the replication factor of an internal topic: the configured one in a cluster, and 1 on a
+/// standalone node.
 fn replicas(values: &Values, setting: &str) -> i16 {
     let is_member = values.list("process.roles").is_some_and(|roles| roles == ["broker"]);
     if is_member { i16::try_from(values.int(setting)).unwrap_or(REPLICAS) } else { REPLICAS }
 }
 
-/// As [`or_told`], where much may be wrong.
+/// Like [`or_record`], for a result with several problems.
 fn or_all_told<T: Default>(read: Result<T, Vec<Problem>>, problems: &mut Vec<Problem>) -> T {
     read.unwrap_or_else(|found| {
         problems.extend(found);
@@ -370,7 +374,7 @@ fn or_all_told<T: Default>(read: Result<T, Vec<Problem>>, problems: &mut Vec<Pro
     })
 }
 
-/// What was read, or nothing and why.
+/// Returns the value, or records the problem and returns `None`.
 fn or_told<T>(read: Result<Option<T>, Problem>, problems: &mut Vec<Problem>) -> Option<T> {
     read.unwrap_or_else(|problem| {
         problems.push(problem);
@@ -413,20 +417,21 @@ fn log_cleaner(values: &Values) -> LogCleaner {
     LogCleaner {
         enable: values.boolean("log.cleaner.enable"),
         backoff_ms: values.size("log.cleaner.backoff.ms") as u64,
-        // With less than it takes a pass still gets on.
+        // Compaction still makes progress with a buffer that is too small.
         dedupe_buffer_size: usize::try_from(values.long("log.cleaner.dedupe.buffer.size")).unwrap_or(0),
         io_buffer_load_factor: values.double("log.cleaner.io.buffer.load.factor"),
         io_max_bytes_per_second: values.double("log.cleaner.io.max.bytes.per.second").max(1.0),
     }
 }
 
-/// A process is broker and controller in one, and alone; or a broker whose controllers are other nodes.
+/// Validates `process.roles`. A node is either a standalone combined broker and controller, or a broker with
+/// external controllers.
 fn check_roles(values: &Values) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut roles = values.list("process.roles").unwrap_or_default();
     roles.sort();
     if values.given("node.id").is_none() {
-        problems.push(values.problem("process.roles", "a member of a cluster needs a `node.id` of its own"));
+        problems.push(values.problem("process.roles", "a broker in a cluster needs an explicit `node.id`"));
         return problems;
     }
     let node_id = values.int("node.id");
@@ -440,7 +445,7 @@ fn check_roles(values: &Values) -> Vec<Problem> {
         return problems;
     }
     if roles != ["broker", "controller"] {
-        let message = "a process that is a controller alone is not supported yet";
+        let message = "a controller-only node is not supported yet";
         problems.push(values.problem("process.roles", message));
     }
     for name in ["controller.quorum.voters", "controller.quorum.bootstrap.servers"] {
@@ -463,11 +468,12 @@ fn log_dirs(values: &Values) -> Vec<PathBuf> {
     dirs.into_iter().map(PathBuf::from).collect()
 }
 
-/// Of a folder that a shell would read otherwise, as perhaps did whoever wrote it. Apache Kafka takes it as it is, too.
+/// Warns about a directory name that a shell would expand, as its author may have expected. Apache Kafka also
+/// takes it literally.
 fn warning_of(dir: &str) -> Option<String> {
     let is_odd = dir.starts_with('~') || dir.contains('$') || dir.contains(" #");
     is_odd
-        .then(|| format!("`{dir}` is the data directory's whole name: `~`, `$` and `#` stand for themselves"))
+        .then(|| format!("the data directory `{dir}` is taken literally: `~`, `$` and `#` have no special meaning"))
 }
 
 fn http(values: &Values) -> Result<Option<HttpListener>, Problem> {

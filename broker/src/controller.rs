@@ -1,7 +1,9 @@
-//! Runs the metadata machine over its log: decide, append, wait until durable, apply. On core 0.
+//! The controller of a single-node cluster. It runs on core 0 and drives the metadata state machine: decide a
+//! command, append its records, wait until they are durable, apply them.
 //!
-//! The log is Kafka's own `__cluster_metadata-0`. Commands are decided one after the other, each on the
-//! state that the one before it left. Each run leads the log in an epoch of its own, as Kafka's controllers do.
+//! The metadata log is Kafka's own `__cluster_metadata-0`. Commands are decided one at a time, each on the
+//! state that the previous one left. Every run of the broker leads the log in a new epoch, as Kafka's
+//! controllers do.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, VecDeque};
@@ -38,19 +40,19 @@ use quorum_state::QuorumState;
 pub(crate) use replay::Replayed;
 use upkeep::Upkeep;
 
-/// Kafka's id of the metadata topic.
+/// The topic id that Kafka gives the metadata topic.
 pub(crate) const METADATA_TOPIC: Uuid = Uuid::from_u64_pair(0, 1);
 pub(crate) const METADATA_NAME: &str = "__cluster_metadata";
 
-/// Records that are durable, each with its offset.
+/// Committed metadata records, each with its offset.
 #[derive(Clone)]
 pub(crate) struct Decided {
     pub(crate) records: Arc<[(i64, MetadataRecord)]>,
-    /// The one feature that is in no record.
+    /// The level of `kraft.version`, the only feature that no metadata record carries.
     pub(crate) kraft_version: i16,
 }
 
-/// Ids of the topics that were removed, by their names.
+/// Returns the ids of the topics that `records` create and then remove, by topic name.
 pub(crate) fn removed_topics<'a>(
     records: impl Iterator<Item = &'a MetadataRecord>,
 ) -> HashMap<String, Vec<Uuid>> {
@@ -69,25 +71,25 @@ pub(crate) fn removed_topics<'a>(
     removed
 }
 
-/// How the metadata log stands, which this node leads alone.
+/// The status of the metadata quorum, in which this node is the only voter.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Quorum {
     pub(crate) epoch: i32,
     pub(crate) end_offset: i64,
     pub(crate) high_watermark: i64,
-    /// Where the log lies; zero where the voters are those of the configuration.
+    /// The id of the directory that holds the metadata log; zero with a static quorum.
     pub(crate) directory_id: Uuid,
-    /// The feature of that name: 0 where the voters are those of the configuration.
+    /// The level of the `kraft.version` feature; 0 with a static quorum.
     pub(crate) kraft_version: i16,
 }
 
-/// The metadata machine and its log.
+/// The metadata state machine and the metadata log.
 pub(crate) struct Controller {
     disk: Rc<dyn Disk>,
     log: Rc<Log>,
     term: QuorumState,
     upkeep: Upkeep,
-    /// See [`Quorum`].
+    /// See [`QuorumStatus`].
     directory_id: Uuid,
     kraft_version: i16,
     machine: RefCell<Metadata>,
@@ -95,7 +97,7 @@ pub(crate) struct Controller {
     waiting: RefCell<VecDeque<Promise<()>>>,
 }
 
-/// As long as it lives, no other command is decided.
+/// Holds the controller's lock: no other command is decided until the guard is dropped.
 pub(crate) struct Turn(Rc<Controller>);
 
 impl Drop for Turn {
@@ -108,31 +110,31 @@ impl Drop for Turn {
     }
 }
 
-/// The metadata log cannot be read or written.
+/// A failure to read or write the metadata log, or to execute a controller command.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ControllerError {
     #[error("{0}")]
     Log(#[from] storage::Error),
-    #[error("record at offset {offset}: {why}")]
+    #[error("invalid metadata record at offset {offset}: {why}")]
     Record { offset: i64, why: String },
-    #[error("{path} is not whole: {why}")]
+    #[error("metadata snapshot {path} is incomplete or corrupt: {why}")]
     Torn { path: String, why: String },
     #[error(
-        "it begins at offset {begins_at}, and no snapshot reaches there: what was decided before is missing. Put the \
-         *.checkpoint files of {METADATA_NAME}-0 back{}",
+        "the log starts at offset {begins_at} and no snapshot covers the earlier records, so metadata is \
+         missing. Restore the *.checkpoint files of {METADATA_NAME}-0{}",
         if .damaged.is_empty() { String::new() } else { format!(" ({})", .damaged.join("; ")) }
     )]
     Hole { begins_at: i64, damaged: Vec<String> },
     #[error(
-        "its metadata.version is older than 3.3, which cannot be written. Raise it with the Apache Kafka that wrote it: \
-         kafka-features.sh upgrade --release-version 3.3, or newer"
+        "the log's metadata.version is older than 3.3, which Millstream cannot write. Upgrade it with \
+         the Apache Kafka that wrote it: kafka-features.sh upgrade --release-version 3.3, or newer"
     )]
     TooOld,
-    #[error("the broker stops")]
+    #[error("the broker is shutting down")]
     Closed,
     #[error("this broker cannot register with the cluster: {0}")]
     Registration(String),
-    #[error("only the cluster's controllers decide this: {0}")]
+    #[error("this operation must be handled by the cluster's controllers: {0}")]
     Forwarded(String),
     #[error("{} {}", .0.code.name(), .0.message.as_deref().unwrap_or(""))]
     Refused(Refused),
@@ -160,18 +162,19 @@ impl From<ApplyError> for ControllerError {
 }
 
 impl Controller {
-    /// Begins a new epoch of the log: the first thing that a start writes. Returns all records there are; a new
-    /// cluster's begin as Kafka's do.
+    /// Becomes the leader of the metadata log in a new epoch; this is the first write of a startup. Returns
+    /// all metadata records. A new cluster gets the same bootstrap records as in Kafka.
     pub(crate) async fn lead(found: Replayed, node: &Node) -> Result<(Rc<Self>, Decided), ControllerError> {
         let Replayed { disk, log, machine, mut records, quorum, first, term, newest } = found;
         if let Some(other) = term.leader_id.filter(|id| *id != node.settings.node_id) {
             tracing::warn!(
-                "node {other} led the metadata log until now; what is decided here does not reach it, so that its Apache Kafka \
-                 cannot go on with these data"
+                "node {other} led the metadata log until now; it will not receive metadata changes made \
+                 here, so its Apache Kafka cannot continue with this data"
             );
         }
         let term = term.next();
-        // Order: whoever comes next knows of this epoch, whatever of it reaches the log.
+        // Order: `quorum-state` is written first, so the next leader knows of this epoch even if none of its
+        // records reach the log.
         term.write(&*disk, node.settings.node_id).await?;
         let head = node.head_of_epoch(&quorum, log.end_offset() == 0, host().wall_ms());
         let in_transaction = machine.image().is_in_transaction();
@@ -189,7 +192,7 @@ impl Controller {
         controller.append_batch(&head)?;
         let mut missing = Vec::new();
         if in_transaction {
-            // Kafka: whoever began it is gone.
+            // Kafka: a new leader aborts the metadata transaction that its predecessor left open.
             let reason = Some("failover".to_owned());
             missing.push(MetadataRecord::AbortTransaction(AbortTransactionRecord { reason }));
         }
@@ -200,7 +203,7 @@ impl Controller {
         Ok((Rc::new(controller), Decided { records: records.into(), kraft_version: quorum.level() }))
     }
 
-    /// The epoch in which this run leads the log: above every earlier one, whoever led in it.
+    /// The epoch in which this run leads the log. It is higher than that of every earlier leader.
     fn epoch(&self) -> i32 {
         self.term.epoch
     }
@@ -209,7 +212,7 @@ impl Controller {
         self.term.epochs()
     }
 
-    /// Resolves if the metadata log accepts nothing more, though nobody closed it.
+    /// Resolves if the metadata log fails and stops accepting writes without having been closed.
     pub(crate) fn failed(&self) -> LocalFuture<'static, Option<storage::Error>> {
         self.log.failed()
     }
@@ -224,13 +227,13 @@ impl Controller {
         }
     }
 
-    /// The offset that the next record gets.
+    /// The offset of the next metadata record.
     pub(crate) fn end_offset(&self) -> i64 {
         self.log.end_offset()
     }
 
-    /// Decides a command, and once its records are durable applies them. The records are for every core. Whoever
-    /// asks has the turn, and must not give up half-way.
+    /// Decides a command, makes its records durable and applies them. Returns the records, to be published to
+    /// every core. The caller must hold the guard from [`Self::lock`] and must not cancel the future.
     pub(crate) async fn decide(
         &self,
         command: Command,
@@ -243,7 +246,7 @@ impl Controller {
         Ok((decision.reply, Some(self.commit(decision.records).await?)))
     }
 
-    /// Waits until no other command is being decided, or made known.
+    /// Waits until no other command is being decided or published, then takes the lock.
     pub(crate) async fn turn(self: &Rc<Self>) -> Turn {
         while self.deciding.get() {
             let (promise, promised) = promise();
@@ -270,7 +273,8 @@ impl Controller {
         Ok(Decided { records, kraft_version: self.kraft_version })
     }
 
-    /// To delete topics is the way out of a full disk: what was put by for the next start is given back for it.
+    /// Frees the ballast, the disk space reserved for the next startup, if `records` delete a topic: deleting
+    /// topics is the way out of a full disk. Returns whether space was freed.
     async fn gives_back_room(&self, records: &[MetadataRecord]) -> bool {
         let is_deletion = records.iter().any(|record| matches!(record, MetadataRecord::RemoveTopic(_)));
         is_deletion && self.disk.remove(BALLAST).await.is_ok()
@@ -280,13 +284,14 @@ impl Controller {
     async fn append(&self, records: &[MetadataRecord]) -> Result<i64, ControllerError> {
         let now_ms = host().wall_ms();
         let mut batch = BatchBuilder::new(BatchHeader::default());
-        let too_large = "a request's records fit into a batch";
+        let too_large = "the records of one request fit into a batch";
         let metadata_version = self.machine.borrow().image().metadata_version();
         for record in records {
             batch.append(now_ms, None, Some(&record.to_bytes_of(metadata_version)), &[]).expect(too_large);
         }
         let base_offset = self.append_batch(&batch.build().expect(too_large))?;
-        // Order: asked before the flush. If that finds no room the batch is taken back, and its offsets are nobody's.
+        // Order: the wait is registered before the flush. If the disk is full, the flush rolls the batch back
+        // and its offsets become unassigned.
         let durable = self.log.durable(base_offset + records.len() as i64);
         while self.log.needs_flush() {
             self.log.flush().await;
@@ -304,11 +309,11 @@ impl Controller {
                 Ok(appended.base_offset)
             }
             Err(AppendError::Storage(error)) => Err(error.into()),
-            Err(other) => unreachable!("metadata has no idempotent producers: {other:?}"),
+            Err(other) => unreachable!("the metadata log has no idempotent producers: {other:?}"),
         }
     }
 
-    /// Leaves the log's files as Kafka would.
+    /// Closes the metadata log, leaving its files as Kafka would.
     pub(crate) async fn close(&self) -> Result<(), ControllerError> {
         self.log.close().await?;
         Ok(())

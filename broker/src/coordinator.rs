@@ -1,10 +1,12 @@
-//! Runs the machine of one partition of an internal topic: decide, append, apply, and answer when it is durable.
+//! Runs the group or transaction state machine of one partition of an internal topic: decide a command,
+//! append and apply its records, and respond once they are durable.
 //!
-//! What was decided is applied in the turn in which it is appended, so the next command meets it, durable or not. No
-//! answer goes out before all is durable that it rests on; the machine says how much that is.
+//! Records are applied as soon as they are appended, without yielding, so the next command sees them even if
+//! they are not durable yet. A response is held back until everything it depends on is durable; the state
+//! machine reports that offset.
 //!
-//! If the log fails, the machine is dropped whole and read anew, and clients find their coordinator again, as they do
-//! when another broker takes over.
+//! If a write fails, the state machine is dropped and reloaded from the log. Clients then look up their
+//! coordinator again, as after a failover.
 
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeMap;
@@ -35,65 +37,67 @@ use member_clock::MemberClock;
 use ready::{NotWritten, Ready};
 use resting::Resting;
 
-/// A command, once the request has its ticket.
+/// Builds a request's command from the ticket assigned to the request.
 pub(crate) type Question<M> = Box<dyn FnOnce(Ticket) -> <M as Machine>::Command + Send>;
 
-/// What comes of a question.
+/// The state machine's reply to a request, or an error code.
 pub(crate) type Answered<M> = Result<<M as Machine>::Reply, ErrorCode>;
 
-/// A request that another command answers.
+/// A request that a later command will complete.
 struct Parked<M: Machine> {
-    /// Gets the wait for the answer to be durable.
+    /// Receives a future that resolves once the response is durable.
     promise: Promise<LocalFuture<'static, Answered<M>>>,
     patience: Option<Duration>,
 }
 
-/// What is to be answered, and the log's end that must be durable before.
+/// The responses to send, and the offset up to which the log must be durable first.
 type Decided<M> = (Vec<Answer<<M as Machine>::Reply>>, i64);
 
 enum State<M> {
-    /// What is asked meanwhile is decided afterwards, in the order asked.
+    /// The log is being read. Requests are queued and decided afterwards, in order.
     Loading(Vec<Box<dyn FnOnce()>>),
     Ready(Box<Ready<M>>),
-    /// The log moves. Nothing is lost; what is asked meanwhile is decided afterwards.
+    /// The log is moving to another log directory. The state is kept; requests are queued and decided
+    /// afterwards.
     Resting(Box<Resting<M>>, Vec<Box<dyn FnOnce()>>),
-    /// The log is damaged or accepts nothing more; or the broker stops.
+    /// The log is corrupt or has failed, or the broker is shutting down.
     Closed,
 }
 
-/// One partition's machine and those who wait for it.
+/// The state machine of one partition and the requests that wait for it.
 pub(crate) struct Coordinator<M: Machine> {
     partition: Rc<Partition>,
     settings: Arc<M::Settings>,
-    /// How long an answer may wait for other brokers' copies.
+    /// How long a response may wait for replication.
     patience: Option<Duration>,
     image: Rc<RefCell<Image>>,
     state: RefCell<State<M>>,
     next_ticket: Cell<u64>,
-    /// Requests that another command answers: a join waits for its group.
+    /// Requests that a later command will complete, such as a JoinGroup that waits for the other members.
     parked: RefCell<BTreeMap<Ticket, Parked<M>>>,
-    /// When the clock's next command is due, if ever.
+    /// When the state machine's next tick is due, if at all.
     wakes_at: Cell<Option<Uptime>>,
     clock: MemberClock,
     generation: Cell<u64>,
     failure_log: LogLimit,
 }
 
-/// While a disk has no room nothing is decided; how soon the clock tries again.
+/// The delay before a tick or a load is retried, for example while the disk is full.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// How long a request waits for the log to be read, and how many may.
+/// How long a request waits for the log to be loaded. `WAITING_MAX` limits the number of such requests.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(10);
 const WAITING_MAX: usize = 50_000;
 const LOADING: ErrorCode = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS;
 
-/// Clients find out where their coordinator is now.
+/// Makes clients look up their coordinator again.
 const LOST: ErrorCode = ErrorCode::NOT_COORDINATOR;
-/// Kafka: the same to whoever ends a transaction. Told [`LOST`], its coordinator would not try again.
+/// Kafka: the equivalent error for a transaction marker. The transaction coordinator would not retry after
+/// [`COORDINATOR_LOST`].
 const NOT_LED: ErrorCode = ErrorCode::NOT_LEADER_OR_FOLLOWER;
 
 impl<M: Machine + 'static> Coordinator<M> {
-    /// Begins to load at once.
+    /// Creates the coordinator and starts loading its log.
     pub(crate) fn new(
         partition: Rc<Partition>,
         settings: Arc<M::Settings>,
@@ -117,14 +121,15 @@ impl<M: Machine + 'static> Coordinator<M> {
         coordinator
     }
 
-    /// Answers when what is decided is durable; a request that waits for others, when they have come. Questions are
-    /// decided in the order in which they are asked.
+    /// Submits a request. Resolves when its outcome is durable; a parked request first waits for the command
+    /// that completes it. Requests are decided in submission order.
     pub(crate) fn ask(self: &Rc<Self>, question: Question<M>) -> LocalFuture<'static, Answered<M>> {
         self.when_ready(LOAD_TIMEOUT, LOADING, |this| this.answer(question, this.patience))
     }
 
-    /// As [`Coordinator::ask`], for the broker's own questions, whose answers are given only once. After an error the
-    /// question was not decided, or the machine was dropped.
+    /// Like [`Coordinator::submit`] without the replication timeout, for the broker's own requests, whose
+    /// replies are produced only once. An error means that the request was not decided or the state machine
+    /// was dropped.
     pub(crate) fn ask_without_deadline(
         self: &Rc<Self>,
         question: Question<M>,
@@ -132,7 +137,8 @@ impl<M: Machine + 'static> Coordinator<M> {
         self.when_ready(LOAD_TIMEOUT, LOADING, |this| this.answer(question, None))
     }
 
-    /// Runs `work` now, or when the machine is loaded. After the timeout it is `late`, and never run.
+    /// Runs `work` now, or once the state machine is loaded. After the timeout, fails with `timeout_error`
+    /// and never runs `work`.
     fn when_ready<T: 'static>(
         self: &Rc<Self>,
         timeout: Duration,
@@ -161,7 +167,7 @@ impl<M: Machine + 'static> Coordinator<M> {
         })
     }
 
-    /// Tells the machine something that nobody waits for.
+    /// Submits a command whose result is not awaited.
     pub(crate) fn tell(self: &Rc<Self>, command: M::Command) {
         if let State::Loading(waiting) | State::Resting(_, waiting) = &mut *self.state.borrow_mut() {
             let this = self.clone();
@@ -170,7 +176,7 @@ impl<M: Machine + 'static> Coordinator<M> {
         self.carry_out(command);
     }
 
-    /// Writes the end of a producer's transaction, and has the machine take it in. Resolves when it is on stable storage.
+    /// Appends a transaction marker and applies it to the state machine. Resolves when the marker is durable.
     pub(crate) fn end_transaction(
         self: &Rc<Self>,
         marker: Marker,
@@ -195,7 +201,7 @@ impl<M: Machine + 'static> Coordinator<M> {
         })
     }
 
-    /// Changes whenever the machine is dropped.
+    /// A counter that changes whenever the state machine is dropped.
     pub(crate) fn generation(&self) -> u64 {
         self.generation.get()
     }
@@ -208,7 +214,7 @@ impl<M: Machine + 'static> Coordinator<M> {
         matches!(&*self.state.borrow(), State::Closed)
     }
 
-    /// A command without a request of its own; others may be answered by it.
+    /// Executes a command that has no request of its own. It may complete parked requests.
     fn carry_out(self: &Rc<Self>, command: M::Command) {
         if let Ok((answers, end_offset)) = self.decide(command) {
             self.give(answers, end_offset);
@@ -237,9 +243,11 @@ impl<M: Machine + 'static> Coordinator<M> {
         Box::pin(async move { promised.await.await })
     }
 
-    /// The answers to give, and the log's end that must be durable before.
+    /// Decides a command and appends its records. Returns the responses and the offset up to which the log
+    /// must be durable first.
     fn decide(self: &Rc<Self>, command: M::Command) -> Result<Decided<M>, ErrorCode> {
-        // Order: refused before it is decided. What was decided and has no room is lost with all the rest.
+        // Order: reject before deciding. If a decided write finds the disk full, the entire state machine is
+        // dropped.
         if self.partition.home().is_full.get() && M::may_write(&command) {
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         }
@@ -247,11 +255,12 @@ impl<M: Machine + 'static> Coordinator<M> {
         let State::Ready(ready) = &mut *state else { return Err(LOST) };
         if M::needs_replicas(&command) && !self.partition.has_enough_in_sync() {
             self.partition.home().metrics.coordinators.writes_refused.add(1);
-            self.warn("fewer replicas are in sync than min.insync.replicas");
+            self.warn("the ISR is smaller than min.insync.replicas");
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         }
         let (now, transaction) = (self.now(&ready.log), M::transaction_of(&command));
-        // Order: refused before it is decided, as above. Its transaction was ended meanwhile, or another has taken its place.
+        // Order: reject before deciding, as above. The producer's transaction has ended meanwhile, or a newer
+        // epoch replaced it.
         if transaction.is_some_and(|producer| ready.is_replaced(producer)) {
             return Err(ErrorCode::INVALID_PRODUCER_EPOCH);
         }
@@ -272,7 +281,7 @@ impl<M: Machine + 'static> Coordinator<M> {
 
     fn warn(&self, cause: &str) {
         if let Some(suppressed) = self.failure_log.admit(host().now_ns()) {
-            tracing::warn!(partition = %self.partition.dir(), cause, suppressed, "requests for {} fail", M::SUBJECT);
+            tracing::warn!(partition = %self.partition.dir(), cause, suppressed, "coordinator requests for {} are failing", M::SUBJECT);
         }
     }
 
@@ -284,14 +293,15 @@ impl<M: Machine + 'static> Coordinator<M> {
     ) -> LocalFuture<'static, Answered<M>> {
         let log = match &*self.state.borrow() {
             State::Ready(ready) => ready.log.clone(),
-            // It is flushed before it is closed.
+            // The log is flushed before it is closed for the move.
             State::Resting(resting, _) => resting.ready.log.clone(),
             _ => return Box::pin(ready_now(Err(LOST))),
         };
         if end_offset <= self.partition.high_watermark(&log) {
             return Box::pin(ready_now(Ok(reply)));
         }
-        // Order: asked in the turn of the append, or the offsets could be another batch's by then.
+        // Order: register the wait before yielding after the append; later the offsets could belong to
+        // another batch.
         let (this, durable) = (self.clone(), self.partition.kept(&log, end_offset));
         let waits = M::PAUSES_IN_STALLS.then(|| Waits {
             coordinator: self.clone(),
@@ -307,7 +317,8 @@ impl<M: Machine + 'static> Coordinator<M> {
             drop(waits);
             match durable {
                 Some(Ok(())) => Ok(reply),
-                // Kafka: another broker may have taken over that this one does not hear of, so clients look for it.
+                // Kafka: another broker may have become the leader unnoticed, so make clients look up the
+                // coordinator.
                 None => {
                     this.partition.home().metrics.coordinators.timeouts.add(1);
                     this.warn("a write was not replicated in time");
@@ -321,13 +332,13 @@ impl<M: Machine + 'static> Coordinator<M> {
         })
     }
 
-    /// What is applied may not be in the log: all of it is dropped.
+    /// Handles a failed write. The applied state may be ahead of the log, so it is dropped and reloaded.
     fn lost(self: &Rc<Self>, log: &Rc<Log>, error: &NotWritten) {
         let is_ready = matches!(&*self.state.borrow(), State::Ready(ready) if Rc::ptr_eq(&ready.log, log));
         if !is_ready {
             return;
         }
-        tracing::error!(partition = %self.partition.dir(), %error, "{} could not be written; they are read anew", M::SUBJECT);
+        tracing::error!(partition = %self.partition.dir(), %error, "{} could not be written to the coordinator's log; reloading them", M::SUBJECT);
         self.close();
         if log.fenced().is_none() {
             *self.state.borrow_mut() = State::Loading(Vec::new());
@@ -343,7 +354,7 @@ impl<M: Machine + 'static> Coordinator<M> {
         self.clock.at(now_ms(), self.partition.high_watermark(log))
     }
 
-    /// Whoever waits is sent away, and nothing more is decided.
+    /// Fails all waiting requests and stops deciding commands.
     pub(crate) fn close(&self) {
         let before = self.state.replace(State::Closed);
         self.end_generation();
@@ -352,7 +363,7 @@ impl<M: Machine + 'static> Coordinator<M> {
         }
     }
 
-    /// The machine is dropped, so nothing will answer the requests that it parked.
+    /// Fails the parked requests, which the dropped state machine will never complete.
     fn end_generation(&self) {
         self.generation.set(self.generation.get() + 1);
         self.wakes_at.set(None);
@@ -361,7 +372,7 @@ impl<M: Machine + 'static> Coordinator<M> {
         }
     }
 
-    /// Has the clock's command decided when it is due.
+    /// Schedules the state machine's next tick for `deadline`.
     fn wake_at(self: &Rc<Self>, deadline: Option<Uptime>, now: Uptime) {
         let Some(due) = deadline else { return };
         if self.wakes_at.get().is_some_and(|wakes_at| wakes_at <= due) {
@@ -379,7 +390,7 @@ impl<M: Machine + 'static> Coordinator<M> {
             Box::pin(async move {
                 host().sleep(patience).await;
                 this.until_durable().await;
-                // Else an earlier one was set after it, or none is wanted any more.
+                // Otherwise an earlier tick was scheduled since, or the tick was canceled.
                 if this.wakes_at.get() == Some(due) {
                     this.wakes_at.set(None);
                     this.tick(due);
@@ -388,13 +399,13 @@ impl<M: Machine + 'static> Coordinator<M> {
         );
     }
 
-    /// What the clock does bit by bit it does no faster than the disk takes it.
+    /// Waits for the log to be durable, so that work done tick by tick does not outrun the disk.
     async fn until_durable(&self) {
         let log = match &*self.state.borrow() {
             State::Ready(ready) => ready.log.clone(),
             _ => return,
         };
-        // If it fails, the next command finds out.
+        // If the write fails, the next command handles the error.
         let _ = log.durable(log.end_offset()).await;
     }
 
@@ -413,14 +424,15 @@ impl<M: Machine + 'static> Coordinator<M> {
         for Answer { ticket, reply } in answers {
             let parked = self.parked.borrow_mut().remove(&ticket);
             if let Some(Parked { promise, patience }) = parked {
-                // Order: in the turn of the append. By the time the parked task runs, a full disk may have
-                // had the records taken back, and it would wait for others at their offsets.
+                // Order: register the wait before yielding after the append. By the time the parked task
+                // runs, a full disk may have rolled the records back, and the task would wait for other
+                // records at their offsets.
                 promise.fulfil(self.once_durable(reply, end_offset, patience));
             }
         }
     }
 
-    /// What it is like at the moment.
+    /// Returns the current state, for metrics.
     pub(crate) fn measure(&self) -> Measured<'_, M> {
         let parked = self.parked.borrow().len();
         let state = self.state.borrow();
@@ -434,16 +446,16 @@ impl<M: Machine + 'static> Coordinator<M> {
     }
 }
 
-/// A coordinator as those see it who count.
+/// A view of a coordinator for metrics.
 pub(crate) struct Measured<'a, M> {
-    /// None while it is being read, or is closed.
+    /// `None` while the coordinator is loading or closed.
     pub(crate) machine: Option<Ref<'a, M>>,
     pub(crate) is_loading: bool,
-    /// Requests that another command answers.
+    /// The number of requests that wait for a later command.
     pub(crate) parked: usize,
 }
 
-/// An answer that waits for the log, as long as somebody waits for the answer.
+/// Registers a response's wait for the log with the [`MemberClock`], until it is dropped.
 struct Waits<M: Machine> {
     coordinator: Rc<Coordinator<M>>,
     number: u64,

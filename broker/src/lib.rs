@@ -1,4 +1,5 @@
-//! The broker and its command line, for three callers: the binary, the simulator, which is its own machine, and the fuzzer.
+//! The broker and its command line as a library, used by the binary, the simulator (which supplies its own
+//! runtime) and the fuzzer.
 
 mod admin;
 mod api;
@@ -27,14 +28,14 @@ use std::process::ExitCode;
 
 pub use server::simulated;
 
-/// What the binary does.
+/// The entry point of the binary.
 pub fn main() -> ExitCode {
     // Order: before any thread is started.
     security::gssapi::select_configuration();
     run(std::env::args_os().collect())
 }
 
-/// Runs a command line, program name first, in this process: for tests that count allocations.
+/// Runs a command line, program name first, in this process. Used by tests that count allocations.
 #[doc(hidden)]
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
     cli::run(arguments)

@@ -1,14 +1,15 @@
-//! Rate limits for log lines about conditions that repeat or last. Times are those of [`reactor::Host::now_ns`].
+//! Rate limits for log lines about repeated or lasting conditions. Times come from [`reactor::Host::now_ns`].
 
 use std::cell::Cell;
 use std::time::Duration;
 
-/// The least time between two lines about the same condition.
+/// The minimum time between two lines about the same condition.
 const INTERVAL_NS: u64 = 30_000_000_000;
-/// A failure that a retry cures within this time is routine: a leader election, a restart.
+/// A failure that a retry resolves within this time is routine, such as a leader election or a restart.
 const GRACE_NS: u64 = 2_000_000_000;
 
-/// For an event that can occur at any rate, such as a refused request: the first is logged, then one per interval.
+/// Limits lines about an event that can occur at any rate, such as a rejected request. The first event is
+/// logged, then one per interval.
 #[derive(Debug, Default)]
 pub(crate) struct LogLimit {
     next_ns: Cell<u64>,
@@ -16,7 +17,8 @@ pub(crate) struct LogLimit {
 }
 
 impl LogLimit {
-    /// If this event is to be logged, the number of events suppressed since the last line.
+    /// Returns `Some` if this event should be logged, with the number of events suppressed since the last
+    /// line.
     pub(crate) fn admit(&self, now_ns: u64) -> Option<u64> {
         if now_ns < self.next_ns.get() {
             self.suppressed.set(self.suppressed.get() + 1);
@@ -27,7 +29,8 @@ impl LogLimit {
     }
 }
 
-/// For an event that deserves a line each time, but can hit thousands of partitions at once.
+/// Limits lines about an event that normally deserves a line each time, but can affect thousands of
+/// partitions at once.
 #[derive(Debug, Default)]
 pub(crate) struct LogBudget {
     renewal_ns: Cell<u64>,
@@ -38,7 +41,8 @@ pub(crate) struct LogBudget {
 impl LogBudget {
     const LINES_PER_INTERVAL: u32 = 50;
 
-    /// If this event is to be logged, the number of events suppressed since the last line.
+    /// Returns `Some` if this event should be logged, with the number of events suppressed since the last
+    /// line.
     pub(crate) fn admit(&self, now_ns: u64) -> Option<u64> {
         if now_ns >= self.renewal_ns.get() {
             self.renewal_ns.set(now_ns + INTERVAL_NS);
@@ -53,8 +57,8 @@ impl LogBudget {
     }
 }
 
-/// For an operation that is retried: a warning once it has failed for a while, one per interval after that, and a
-/// line when it works again.
+/// Limits lines about a retried operation: a warning after the grace period, then one per interval, and a
+/// line when the operation succeeds again.
 #[derive(Debug, Default)]
 pub(crate) struct FailureStreak {
     since_ns: Cell<Option<u64>>,
@@ -62,7 +66,7 @@ pub(crate) struct FailureStreak {
 }
 
 impl FailureStreak {
-    /// Records a failure. If a warning is due, for how long the operation has been failing.
+    /// Records a failure. If a warning is due, returns how long the operation has been failing.
     pub(crate) fn failed(&self, now_ns: u64) -> Option<Duration> {
         let since_ns = self.since_ns.get().unwrap_or(now_ns);
         self.since_ns.set(Some(since_ns));
@@ -73,7 +77,7 @@ impl FailureStreak {
         })
     }
 
-    /// Records a success. If the streak that it ends was warned about, how long that lasted.
+    /// Records a success. If this ends a streak that was warned about, returns the streak's duration.
     pub(crate) fn succeeded(&self, now_ns: u64) -> Option<Duration> {
         let since_ns = self.since_ns.take()?;
         self.warned_ns.take().map(|_| Duration::from_nanos(now_ns - since_ns))

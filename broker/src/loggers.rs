@@ -1,5 +1,5 @@
-//! Loggers: the parts of the process whose log lines have a level of their own. Levels change while everything runs, and are
-//! forgotten when it ends.
+//! Loggers: the modules that have their own log level. Levels can be changed at runtime and are not
+//! persisted.
 
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
@@ -12,7 +12,7 @@ use tracing_subscriber::Registry;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::reload::{self, Handle};
 
-/// Modules that say something. What lies in one of them can have a level, too.
+/// The modules that log. Their submodules can also have their own level.
 const MODULES: &[&str] = &[
     "glommio",
     "millstream::admin",
@@ -29,14 +29,15 @@ const MODULES: &[&str] = &[
     "millstream::transport",
     "reactor",
 ];
-/// The audit log. It does not inherit a level: `audit_log` says what it holds, however quiet the rest is.
+/// The audit log. It does not inherit a level: `audit_log` controls its content, regardless of the other
+/// levels.
 pub(crate) const AUDIT: &str = "millstream::shard::access::audit";
-/// All of the broker itself.
+/// The parent logger of all broker modules.
 const BROKER: &str = "millstream";
-/// Kafka: what stands for everything that has no level of its own.
+/// Kafka: the root logger's level applies to every logger without its own.
 const ROOT: &str = "root";
 
-/// Kafka's names. We know nothing worse than an error.
+/// Kafka's level names. FATAL maps to ERROR, the highest level in `tracing`.
 const LEVELS: [(&str, LevelFilter); 6] = [
     ("DEBUG", LevelFilter::DEBUG),
     ("ERROR", LevelFilter::ERROR),
@@ -46,13 +47,13 @@ const LEVELS: [(&str, LevelFilter); 6] = [
     ("WARN", LevelFilter::WARN),
 ];
 
-/// The process has one subscriber for its log lines, and this changes what reaches it.
+/// The handle for changing the filter of the process's only log subscriber.
 static FILTER: OnceLock<Handle<Targets, Registry>> = OnceLock::new();
 
-/// What the subscriber of log lines begins with.
+/// Creates the reloadable filter for the log subscriber, with the initial levels.
 pub(crate) fn filter(levels: Targets) -> reload::Layer<Targets, Registry> {
     let (filter, handle) = reload::Layer::new(with_audit(levels));
-    // A second subscriber would be refused anyway.
+    // Ignore a second call, because a second subscriber could not be installed anyway.
     let _ = FILTER.set(handle);
     filter
 }
@@ -62,7 +63,7 @@ fn with_audit(levels: Targets) -> Targets {
     if has_its_own { levels } else { levels.with_target(AUDIT, LevelFilter::INFO) }
 }
 
-/// Every logger with the level that holds for it.
+/// Returns every logger with its effective level.
 pub(crate) fn all() -> Vec<(String, String)> {
     let levels = current();
     let modules = MODULES.iter().copied().chain([BROKER, ROOT]).map(str::to_owned);
@@ -75,14 +76,14 @@ pub(crate) fn all() -> Vec<(String, String)> {
         .collect()
 }
 
-/// Changes levels, all or none of them.
+/// Applies level changes atomically.
 pub(crate) fn alter(changes: &[Change], validate_only: bool) -> Result<(), Refused> {
     let mut levels = current();
     for change in changes {
         levels = altered(levels, change)?;
     }
     if !validate_only && let Some(filter) = FILTER.get() {
-        // It fails only where there is no subscriber any more.
+        // Reloading fails only if the subscriber no longer exists.
         let _ = filter.reload(levels);
     }
     Ok(())
@@ -136,9 +137,9 @@ fn exists(levels: &Targets, name: &str) -> bool {
     [BROKER, ROOT].contains(&name) || MODULES.iter().any(is_in) || levels.iter().any(|(set, _)| set == name)
 }
 
-/// That of the nearest module around it that has one.
+/// Returns a logger's effective level: that of the closest enclosing module that has one.
 fn level(levels: &Targets, name: &str) -> String {
-    // Nothing is called like this: it has what everything has.
+    // No module has the empty name, so it gets the default level.
     let name = if name == ROOT { "" } else { name };
     let all = [Level::TRACE, Level::DEBUG, Level::INFO, Level::WARN, Level::ERROR];
     let level = all.into_iter().find(|level| levels.would_enable(name, level));
@@ -198,7 +199,7 @@ mod tests {
         assert!(altered(levels, &change("other", operation::SET, Some("DEBUG"))).is_ok());
     }
 
-    /// Whoever adds a module that says something finds it missing here.
+    /// Fails if a module that logs is missing from `MODULES`.
     #[test]
     #[allow(clippy::disallowed_methods, reason = "a test of the source tree")]
     fn modules_are_those_that_log() {
@@ -216,7 +217,7 @@ mod tests {
         let logging = entries
             .filter(|path| logs(path))
             .map(|path| path.file_stem().unwrap().to_str().unwrap().to_owned());
-        // It logs nothing itself any more, but operators may have given it a level.
+        // `security` no longer logs, but operators may have configured a level for it.
         let logging: BTreeSet<String> = logging.chain(["security".to_owned()]).collect();
         let known: BTreeSet<String> =
             MODULES.iter().filter_map(|it| it.strip_prefix("millstream::")).map(str::to_owned).collect();

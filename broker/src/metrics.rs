@@ -1,4 +1,4 @@
-//! What a core counts. Plain numbers owned by the core; a scrape asks each core for a copy and adds up.
+//! Per-core metrics. They are plain numbers owned by the core; a scrape collects a snapshot from each core.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -25,10 +25,10 @@ use membership::MembershipMetrics;
 use quotas::QuotaMetrics;
 use replication::ReplicationMetrics;
 
-/// Where requests of an API that does not exist are counted.
+/// The key under which requests with an unknown API key are counted.
 const UNKNOWN_API: i16 = -1;
 
-/// A number that only grows.
+/// A monotonically increasing counter.
 #[derive(Debug, Default)]
 pub(crate) struct Counter(Cell<u64>);
 
@@ -42,13 +42,13 @@ impl Counter {
     }
 }
 
-/// Requests of one API.
+/// Request metrics of one API.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ApiMetrics {
     pub(crate) requests: u64,
     pub(crate) request_bytes: u64,
     pub(crate) response_bytes: u64,
-    /// From the whole request read to its answer written.
+    /// Time from reading a complete request until its response is written.
     pub(crate) latency_ns: Histogram,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Metrics {
     apis: RefCell<BTreeMap<i16, ApiMetrics>>,
     pub(crate) connections_refused: Counter,
     pub(crate) handshakes_failed: Counter,
-    /// To another core, for whose partitions they are.
+    /// Connections migrated to the core that owns their partitions or groups.
     pub(crate) connections_moved: Counter,
     /// Work sent to another core.
     pub(crate) hops: Counter,
@@ -69,29 +69,28 @@ pub(crate) struct Metrics {
     pub(crate) fetched_bytes: Counter,
     pub(crate) fetch_partition_visits: Counter,
     pub(crate) replicated_bytes: Counter,
-    /// By retention.
+    /// Segments deleted by retention.
     pub(crate) deleted_segments: Counter,
     pub(crate) deleted_bytes: Counter,
     pub(crate) cleaner_runs: Counter,
     pub(crate) cleaner_read_bytes: Counter,
     pub(crate) cleaner_written_bytes: Counter,
-    /// By which logs became shorter.
+    /// Bytes by which compaction shrank logs.
     pub(crate) cleaner_removed_bytes: Counter,
-    /// Of all connections, whatever they said.
+    /// All bytes read from client connections.
     pub(crate) received_bytes: Counter,
     pub(crate) sent_bytes: Counter,
-    /// Of the audit log.
     pub(crate) audit_lines_dropped: Counter,
     pub(crate) coordinators: CoordinatorMetrics,
     pub(crate) logins: LoginMetrics,
     pub(crate) membership: MembershipMetrics,
     pub(crate) replication: ReplicationMetrics,
-    /// From a batch's append until it is on stable storage.
+    /// Time from appending a batch until it is durable.
     durable_ns: RefCell<Histogram>,
     flushes: RefCell<Flushes>,
 }
 
-/// Group commits: one write to a log, of all that had gathered.
+/// Statistics of group commits, each of which makes a log's pending batches durable in one write.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Flushes {
     pub(crate) batches: Histogram,
@@ -99,7 +98,7 @@ pub(crate) struct Flushes {
     pub(crate) took_ns: Histogram,
 }
 
-/// One request on its way.
+/// Measurement state of one request in flight.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timing {
     api: i16,
@@ -108,7 +107,8 @@ pub(crate) struct Timing {
 }
 
 impl Metrics {
-    /// `frame` starts with the API's key. All that are unknown count as one, or a client could make up series.
+    /// Starts timing a request; `frame` starts with its API key. Unknown keys share one series, so that
+    /// clients cannot create arbitrary series.
     pub(crate) fn request_began(&self, frame: &[u8], now_ns: u64) -> Timing {
         let key = frame.first_chunk::<2>().map_or(UNKNOWN_API, |key| i16::from_be_bytes(*key));
         let api = if ApiKey::from_i16(key).is_some() { key } else { UNKNOWN_API };
@@ -128,7 +128,7 @@ impl Metrics {
         self.durable_ns.borrow_mut().record(took_ns);
     }
 
-    /// A write to a log is on stable storage. One that failed carried nothing and does not count.
+    /// Records a durable write to a log. A failed write has no batches and is not counted.
     pub(crate) fn flushed(&self, flushed: Flushed, took_ns: u64) {
         if flushed.batches > 0 {
             let mut flushes = self.flushes.borrow_mut();
@@ -140,31 +140,31 @@ impl Metrics {
 
     fn values(&self) -> Vec<Value> {
         vec![
-            Value::counter("connections_refused", "Connections over a limit", &self.connections_refused),
+            Value::counter("connections_refused", "Connections refused because of a connection limit", &self.connections_refused),
             Value::counter(
                 "tls_handshakes_failed",
-                "Connections without common keys",
+                "TLS handshakes that failed",
                 &self.handshakes_failed,
             ),
             Value::counter(
                 "connections_moved",
-                "Connections that went to the core they work for",
+                "Connections migrated to the core that owns their partitions or groups",
                 &self.connections_moved,
             ),
-            Value::counter("core_hops", "Requests' work sent to another core", &self.hops),
-            Value::counter("produced_batches", "Batches appended for clients", &self.produced_batches),
-            Value::counter("produced_records", "Records appended for clients", &self.produced_records),
-            Value::counter("produced_bytes", "Bytes appended for clients", &self.produced_bytes),
-            Value::counter("fetched_bytes", "Record bytes given to clients", &self.fetched_bytes),
+            Value::counter("core_hops", "Units of request work sent to another core", &self.hops),
+            Value::counter("produced_batches", "Batches appended for producers", &self.produced_batches),
+            Value::counter("produced_records", "Records appended for producers", &self.produced_records),
+            Value::counter("produced_bytes", "Bytes appended for producers", &self.produced_bytes),
+            Value::counter("fetched_bytes", "Record bytes returned in Fetch responses", &self.fetched_bytes),
             Value::counter(
                 "fetch_partition_visits",
-                "Partitions that fetches looked at, on the owning core and on the connection's",
+                "Partitions visited by fetches, on the owning core and on the connection's core",
                 &self.fetch_partition_visits,
             ),
-            Value::counter("replicated_bytes", "Record bytes taken in from leaders", &self.replicated_bytes),
+            Value::counter("replicated_bytes", "Record bytes fetched from leaders", &self.replicated_bytes),
             Value::counter("deleted_segments", "Segments deleted by retention", &self.deleted_segments),
             Value::counter("deleted_bytes", "Bytes of segments deleted by retention", &self.deleted_bytes),
-            Value::counter("cleaner_runs", "Compactions of a log", &self.cleaner_runs),
+            Value::counter("cleaner_runs", "Log compaction runs", &self.cleaner_runs),
             Value::counter("cleaner_read_bytes", "Bytes read by compaction", &self.cleaner_read_bytes),
             Value::counter(
                 "cleaner_written_bytes",
@@ -173,25 +173,25 @@ impl Metrics {
             ),
             Value::counter(
                 "cleaner_removed_bytes",
-                "Bytes that compaction made of no use",
+                "Bytes removed by compaction",
                 &self.cleaner_removed_bytes,
             ),
             Value::counter(
                 "controller_request_failures",
-                "Requests to the controller that timed out or were refused",
+                "Requests to the controller that timed out or were rejected",
                 &self.controller_request_failures,
             ),
-            Value::counter("received_bytes", "Bytes that came from clients", &self.received_bytes),
-            Value::counter("sent_bytes", "Bytes that went to clients", &self.sent_bytes),
+            Value::counter("received_bytes", "Bytes received from clients", &self.received_bytes),
+            Value::counter("sent_bytes", "Bytes sent to clients", &self.sent_bytes),
             Value::counter(
                 "audit_lines_dropped",
-                "Lines of the audit log that were not written, since there were too many",
+                "Audit log lines dropped because there were too many",
                 &self.audit_lines_dropped,
             ),
         ]
     }
 
-    /// A copy for the control thread.
+    /// Copies the current values for the control thread.
     pub(crate) fn snapshot(&self) -> Snapshot {
         Snapshot {
             apis: self.apis.borrow().clone(),
@@ -212,7 +212,7 @@ impl Metrics {
     }
 }
 
-/// One core's metrics at a moment.
+/// A point-in-time copy of one core's metrics.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Snapshot {
     pub(crate) apis: BTreeMap<i16, ApiMetrics>,
@@ -224,12 +224,12 @@ pub(crate) struct Snapshot {
     pub(crate) quotas: QuotaMetrics,
 }
 
-/// One named number of a snapshot.
+/// One counter or gauge in a snapshot.
 #[derive(Clone, Debug)]
 pub(crate) struct Value {
     pub(crate) name: &'static str,
     pub(crate) help: &'static str,
-    /// A counter, not a gauge.
+    /// True for a counter, false for a gauge.
     pub(crate) grows: bool,
     pub(crate) value: u64,
 }

@@ -1,4 +1,4 @@
-//! The clients' side of the network.
+//! Client connections: accepting them, framing requests and writing responses.
 
 pub(crate) mod connection;
 mod follow;

@@ -1,5 +1,6 @@
-//! Any bytes for the parsers of logins, keys, rules and TLS records: `broker/fuzz` searches with these, and `tests/parsers.rs` changes its seeds
-//! at random. Each panics if a promise is broken, and says whether the bytes made sense.
+//! Fuzzing entry points for the parsers of SASL messages, keys, mapping rules and TLS records. `broker/fuzz`
+//! calls them, and `tests/parsers.rs` calls them with randomly mutated seeds. Each panics if an invariant is
+//! violated, and returns whether the input was valid.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use crate::transport::settings::Secret;
 use crate::transport::tls::content::{Content, Contents};
 use crate::transport::{pem, subject};
 
-/// Messages of a login, one a line, for each mechanism of a broker that knows nobody, and for a client.
+/// Feeds SASL messages, one per line, to each mechanism of a broker without users, and to a SCRAM client.
 pub fn login(bytes: &[u8]) -> bool {
     let messages = || bytes.split(|byte| *byte == b'\n');
     let (mut sasl, security) = (Sasl::default(), Security::default());
@@ -38,18 +39,18 @@ pub fn login(bytes: &[u8]) -> bool {
     for mechanism in [Mechanism::Plain, Mechanism::ScramSha256, Mechanism::OauthBearer] {
         let mut exchange = Exchange::new(mechanism);
         for step in messages().map_while(|message| exchange.step(message, &known).ok()) {
-            assert!(matches!(step, Step::GoesOn(_)), "somebody is in by {mechanism:?}");
+            assert!(matches!(step, Step::GoesOn(_)), "a client authenticated with {mechanism:?} although there are no users");
             is_answered = true;
         }
     }
     let mut client = scram::Client::new(Hash::Sha256, "u", Secret::default(), false, "c".to_owned());
     for next in messages().map_while(|message| client.step(message).ok()) {
-        assert!(next.is_some(), "a server is believed that does not know the password");
+        assert!(next.is_some(), "the client accepted a server that does not know the password");
     }
     is_answered
 }
 
-/// A token on the first line, then the keys of its identity provider.
+/// Validates the token on the first line against the JWKS that follows.
 pub fn token(bytes: &[u8]) -> bool {
     let text = String::from_utf8_lossy(bytes);
     let Some((token, keys)) = text.split_once('\n') else { return false };
@@ -57,11 +58,11 @@ pub fn token(bytes: &[u8]) -> bool {
     let (issuer, user_claim) = ("https://issuer.example".to_owned(), "sub".to_owned());
     let rules = OauthBearer { issuer, user_claim, ..OauthBearer::default() };
     let Ok(bearer) = jwt::judge(token, &keys, &rules, 1_500_000) else { return false };
-    assert_eq!(bearer.user, "alice", "nobody else's token was signed");
+    assert_eq!(bearer.user, "alice", "only alice's token was signed");
     true
 }
 
-/// PEM, a Java key store, or a certificate as a client shows it.
+/// Parses PEM, a Java key store, or a client certificate.
 pub fn keys(bytes: &[u8]) -> bool {
     if JavaStore::is_format_of(bytes) {
         let Ok(store) = JavaStore::parse(bytes, None) else { return false };
@@ -69,7 +70,7 @@ pub fn keys(bytes: &[u8]) -> bool {
     }
     let text = String::from_utf8_lossy(bytes);
     if let Err(why) = pem::private_key(&text, None) {
-        assert!(why.len() < 150, "a message has room for a key: {why}");
+        assert!(why.len() < 150, "the error message is long enough to leak a key: {why}");
     }
     let certificates = pem::certificates(&text).unwrap_or_else(|_| vec![bytes.to_vec().into()]);
     // Trusting what was sent takes verification past the search for an issuer.
@@ -80,7 +81,8 @@ pub fn keys(bytes: &[u8]) -> bool {
     certificates.iter().all(|certificate| subject(certificate).is_ok())
 }
 
-/// A setting on the first line: JAAS, rules for names, or a network. Then a name for those rules.
+/// Parses the first line as a JAAS entry, as principal mapping rules and as a network. The rest is a name to
+/// apply the rules to.
 pub fn rules(bytes: &[u8]) -> bool {
     let _ = client_properties::read("client.properties", bytes);
     let text = String::from_utf8_lossy(bytes);
@@ -89,7 +91,7 @@ pub fn rules(bytes: &[u8]) -> bool {
         JaasEntry::parse(setting).is_ok(),
         Network::parse(setting).is_ok(),
         CertificateNames::parse(setting).is_ok_and(|names| names.user(name).is_some()),
-        // Its own pattern takes a millisecond to build.
+        // Check the prefix first, because compiling the Kerberos rule pattern takes a millisecond.
         setting.starts_with("RULE:[")
             && KerberosNames::parse(&[setting.to_owned()], "HERE")
                 .is_ok_and(|names| names.user(name).is_ok()),
@@ -97,7 +99,8 @@ pub fn rules(bytes: &[u8]) -> bool {
     are_read.contains(&true)
 }
 
-/// Decrypted records of TLS, one a line with its type in front, for both sides of both versions.
+/// Feeds decrypted TLS records, one per line and prefixed with its content type, to the client and server
+/// side of TLS 1.2 and 1.3.
 pub fn records(bytes: &[u8]) -> bool {
     let are_taken =
         [(true, true), (true, false), (false, true), (false, false)].map(|(is_tls13, is_client)| {
@@ -109,9 +112,9 @@ pub fn records(bytes: &[u8]) -> bool {
                 assert_eq!(
                     content == Content::Data,
                     is_data,
-                    "a reader gets what is meant for it, and nothing else"
+                    "the reader must receive all application data and nothing else"
                 );
-                assert!(is_client || !matches!(content, Content::Tickets(_)), "a server takes tickets");
+                assert!(is_client || !matches!(content, Content::Tickets(_)), "a server accepted session tickets");
                 true
             })
         });

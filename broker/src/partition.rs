@@ -1,7 +1,7 @@
-//! One replica on this core: its log, opened when first asked for, and what Kafka adds to a log.
+//! One replica on this core: its lazily opened log, and the Kafka semantics on top of the log.
 //!
-//! A core owns its partitions alone. A closed partition costs no file and next to no memory; whoever
-//! asks first has it opened, and those who ask meanwhile are served in the order they asked.
+//! Each partition is owned by exactly one core. A closed partition holds no file and almost no memory. The
+//! first request opens its log, and requests that arrive meanwhile are served in order.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -44,43 +44,45 @@ use moving::Moving;
 use replica::Replica;
 use settings::TopicSettings;
 
-/// Called once the log is open, or cannot be opened.
+/// A callback that runs once the log is open or has failed to open.
 type Opened = Box<dyn FnOnce(&Result<Rc<Log>, Error>)>;
 
 enum State {
     Closed(Option<catalogue::Entry>),
     Opening(Vec<Opened>),
     Open(Rc<Log>),
-    /// Damaged or unreadable; the broker stays up. Until restart.
+    /// The log is corrupt or unreadable. The broker keeps running, and the partition stays offline until it
+    /// restarts.
     Offline(Error),
 }
 
-/// The longest sleep before it is asked again whether room is short, so that a delay is cut short.
+/// The longest sleep between checks of the next sweep time, which a shortage of disk space can bring forward.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
-/// This broker's copy of a partition.
+/// This broker's replica of a partition.
 pub(crate) struct Partition {
     pub(crate) topic: Rc<str>,
     pub(crate) index: i32,
     pub(crate) leader_epoch: Cell<i32>,
     is_led: Cell<bool>,
-    /// The log is being cut to what another leader has.
+    /// True while the log is being truncated to match a leader.
     is_cut: Cell<bool>,
-    /// Counts truncations and replacements of the log. What was learned of it under another count is void.
+    /// Counts truncations and replacements of the log. Anything learned about the log in an earlier
+    /// generation is invalid.
     generation: Cell<u64>,
     /// A checkpoint file may hold an offset beyond the log's end. Nothing is fetched until it is rewritten.
     has_stale_checkpoints: Cell<bool>,
     follower: FollowerState,
-    /// The log is damaged and about to be made anew: nothing is fetched for it.
+    /// The log is corrupt and about to be recreated; nothing is fetched for it.
     pub(crate) is_given_up: Cell<bool>,
-    /// None as long as nobody else has it.
+    /// Replication state; `None` while this is the only replica.
     replica: RefCell<Option<Rc<Replica>>>,
     pub(crate) settings: RefCell<Rc<TopicSettings>>,
     dir: LogDir,
-    /// Another one when it has moved.
+    /// The log directory that stores the replica. It changes when the replica is moved.
     home: RefCell<Rc<Home>>,
     moving: Moving,
-    /// Of one that is waited for.
+    /// Receives the controller decision that the log is waiting for, if any.
     decision: RefCell<Option<Promise<Decision>>>,
     state: RefCell<State>,
     queued: RefCell<VecDeque<append::Queued>>,
@@ -131,7 +133,7 @@ impl Partition {
         }
     }
 
-    /// Where consumers can read to, without opening the log for it.
+    /// The offset up to which consumers can read, if it is known without opening the log.
     pub(crate) fn known_end_offset(&self) -> Option<i64> {
         match &*self.state.borrow() {
             State::Open(log) => Some(self.high_watermark(log)),
@@ -140,7 +142,7 @@ impl Partition {
         }
     }
 
-    /// Runs `then` as soon as the log is open: at once if it is, else in the order asked.
+    /// Runs `then` once the log is open: immediately if it is, otherwise in the order of the calls.
     pub(crate) fn when_open(self: &Rc<Self>, then: impl FnOnce(&Result<Rc<Log>, Error>) + 'static) {
         let ready = match &mut *self.state.borrow_mut() {
             State::Open(log) => Ok(log.clone()),
@@ -149,7 +151,7 @@ impl Partition {
             state @ State::Closed(_) => {
                 let State::Closed(known) = std::mem::replace(state, State::Opening(vec![Box::new(then)]))
                 else {
-                    unreachable!("just matched")
+                    unreachable!("the state was just matched as closed")
                 };
                 let this = self.clone();
                 return host().spawn(Class::Append, Box::pin(async move { this.open(known).await }));
@@ -158,7 +160,7 @@ impl Partition {
         then(&ready);
     }
 
-    /// The log, opened if need be.
+    /// Returns the log, opening it if necessary.
     pub(crate) fn opened(self: &Rc<Self>) -> LocalFuture<'static, Result<Rc<Log>, Error>> {
         if let Some(log) = self.log() {
             return Box::pin(std::future::ready(Ok(log)));
@@ -179,7 +181,7 @@ impl Partition {
             }
             Err(error) if error.passes() => {
                 if self.home().may_tell_of_shortage() {
-                    tracing::error!(partition = %self.dir, %error, "log cannot be opened now");
+                    tracing::error!(partition = %self.dir, %error, "log cannot be opened now; the next request will retry");
                 }
                 State::Closed(self.home().known.borrow().get(&self.dir.folder()).cloned())
             }
@@ -195,10 +197,10 @@ impl Partition {
         self.serve(state, &opened);
     }
 
-    /// Those who wait for the log go on.
+    /// Leaves the `Opening` state and runs the callbacks that waited for the log.
     fn serve(&self, state: State, opened: &Result<Rc<Log>, Error>) {
         self.moving.rests.set(false);
-        let State::Opening(waiting) = self.state.replace(state) else { unreachable!("opened once") };
+        let State::Opening(waiting) = self.state.replace(state) else { unreachable!("the log was being opened") };
         if let Ok(log) = opened {
             self.begin_replica(log);
         }
@@ -223,14 +225,16 @@ impl Partition {
         let start_max = known.as_ref().and_then(|known| self.start_after_retention(known));
         let log = Log::open(disk, self.dir.clone(), config, known, cache, host().wall_ms()).await?;
         if is_trusted && !self.is_alone() {
-            // A replica that is not read never touches its files, and would vouch for what is gone.
+            // A replica that is never read never touches its files, and would claim records whose files are
+            // gone.
             log.check_files().await?;
         }
         self.follower.opened(start_max.is_some_and(|start_max| log.start_offset() > start_max));
         let given_up = self.take_left(&log).await?;
         let ends_early = cuts::tell(&log);
         if given_up || ends_early {
-            // Order: before others get those offsets, and before commit log and catalogue forget who had them.
+            // Order: raise the epoch before the lost offsets are reused, and before the commit log and the
+            // catalogue forget that they were used.
             (home.cluster.start_leader_epoch)(self.clone()).await?;
         }
         home.left.borrow_mut().remove(&(self.dir.topic_id, self.dir.partition));
@@ -238,17 +242,18 @@ impl Partition {
             log.commit_with(commit_log.clone());
         }
         if home.discarded.borrow().contains(&(self.dir.topic_id, self.dir.partition)) {
-            // Order: before the first append, or a crash would replay the old replica's records into this one.
+            // Order: before the first append, or a crash would replay the old replica's records into this
+            // one.
             log.disown_left().await?;
             home.discarded.borrow_mut().remove(&(self.dir.topic_id, self.dir.partition));
-            // The catalogue's file may still describe the old replica's segments.
+            // The catalogue file may still describe the old replica's segments.
             self.has_stale_checkpoints.set(true);
         }
         if given_up && let Err(error) = log.disown_left().await {
-            tracing::warn!(partition = %self.dir, %error, "what was given up may come back after a crash");
+            tracing::warn!(partition = %self.dir, %error, "failed to revoke discarded records in the commit log; they may reappear after a crash");
         }
         if self.is_led.get() {
-            // Kafka: a leader's epoch begins with its leadership, not with its first batch.
+            // Kafka: a leader epoch starts with the leadership, not with its first batch.
             log.assign_epoch(self.leader_epoch.get());
         }
         if log.end_offset() != known_end {
@@ -257,9 +262,10 @@ impl Partition {
         Ok(log)
     }
 
-    /// What Kafka's checkpoint files say of a log that no catalogue describes. They name no topic id, so
-    /// a replica without a directory ignores them: it would start at an offset that it never reached.
-    /// If they tell of records and it may lead, it is damaged: as leader it would truncate the other replicas.
+    /// Builds an entry from Kafka's checkpoint files for a log that no catalogue describes. These files have
+    /// no topic ids, so a replica without a directory ignores them; it would otherwise start at an offset
+    /// that it never reached. If they show that it had records and it is electable, it counts as corrupt,
+    /// because as leader it would truncate the other replicas.
     async fn checkpointed_entry(&self) -> Result<Option<catalogue::Entry>, Error> {
         let home = self.home();
         let entry = home.noted.borrow().get(&self.dir.folder()).map(|noted| noted.entry(&self.dir));
@@ -274,7 +280,7 @@ impl Partition {
         Ok(None)
     }
 
-    /// How far retention can have moved the log start offset since the entry was written.
+    /// The highest log start offset that retention can explain since the entry was written.
     fn start_after_retention(&self, known: &catalogue::Entry) -> Option<i64> {
         let segments: Vec<_> = known.segment_infos().collect();
         let (limits, now_ms) = (self.settings.borrow().limits(), host().wall_ms());
@@ -282,7 +288,8 @@ impl Partition {
         (!segments.is_empty()).then_some(due.start_offset)
     }
 
-    /// Gives the log what commit logs of earlier runs have of it. Says whether it could not take all.
+    /// Replays the records that commit logs of earlier runs hold for this log. Returns true if some could not
+    /// be replayed.
     async fn take_left(&self, log: &Rc<Log>) -> Result<bool, Error> {
         let id = (self.dir.topic_id, self.dir.partition);
         let Some(frames) = self.home().left.borrow().get(&id).cloned() else { return Ok(false) };
@@ -293,15 +300,16 @@ impl Partition {
         Ok(!given_up.is_empty())
     }
 
-    /// One line when the log takes nothing more because something failed, whoever meets it first.
+    /// Logs one line when a failure fences the log, whichever operation hit it, and starts a repair if other
+    /// replicas exist.
     fn tell_of_fence(self: &Rc<Self>, log: &Rc<Log>) {
         let (failed, this, home) = (log.failed(), self.clone(), self.home());
         let telling = async move {
-            // Of a directory that fails, one line tells of all its logs.
+            // If the entire log directory has failed, one line covers all its logs.
             if let Some(error) = failed.await
                 && !home.fails().await
             {
-                tracing::error!(partition = %this.dir, %error, "records are refused until the broker is started again");
+                tracing::error!(partition = %this.dir, %error, "the log has failed; records are refused until the broker is started again");
                 if !this.is_alone() {
                     (home.cluster.repair)(this);
                 }
@@ -310,7 +318,7 @@ impl Partition {
         host().spawn(Class::Background, Box::pin(telling));
     }
 
-    /// Work of the log that can wait: room ahead of the content, sealing, removing.
+    /// Starts the log's background maintenance if any is due: preallocation, sealing and removing segments.
     pub(crate) fn upkeep(self: &Rc<Self>, log: &Rc<Log>) {
         if !log.wants_upkeep() && (log.next_sweep_ms().is_none() || self.sweeping.get()) {
             return;
@@ -326,7 +334,7 @@ impl Partition {
         );
     }
 
-    /// Gives back the room of removed segments when its time has come.
+    /// Deletes the files of removed segments once their delay has passed.
     async fn sweep(&self, log: Rc<Log>) {
         if log.next_sweep_ms().is_none() || self.sweeping.replace(true) {
             return;
@@ -336,14 +344,14 @@ impl Partition {
             if wait_ms > 0 {
                 host().sleep(Duration::from_millis(wait_ms).min(SWEEP_EVERY)).await;
             } else if let Err(error) = log.sweep(host().wall_ms()).await {
-                tracing::warn!(partition = %self.dir, %error, "files of removed segments stay until the next start");
+                tracing::warn!(partition = %self.dir, %error, "failed to delete the files of removed segments; they stay until the next start");
                 break;
             }
         }
         self.sweeping.set(false);
     }
 
-    /// Lets go what retention wants gone by now.
+    /// Deletes the segments that are past the retention limits.
     pub(crate) async fn expire(self: &Rc<Self>) {
         let Ok(log) = self.opened().await else { return };
         let limits = self.settings.borrow().limits();
@@ -356,14 +364,14 @@ impl Partition {
                     segments = due.segments,
                     bytes = due.bytes,
                     log_start_offset = due.start_offset,
-                    "old segments are deleted"
+                    "deleted segments that are past retention"
                 );
                 self.home().metrics.deleted_segments.add(due.segments as u64);
                 self.home().metrics.deleted_bytes.add(due.bytes);
                 self.upkeep(&log);
             }
             Ok(_) => {}
-            Err(error) => tracing::warn!(partition = %self.dir, %error, "old segments cannot be deleted"),
+            Err(error) => tracing::warn!(partition = %self.dir, %error, "failed to delete segments that are past retention"),
         }
     }
 
@@ -371,7 +379,7 @@ impl Partition {
         &self.dir
     }
 
-    /// Where it lies.
+    /// The log directory that stores this replica.
     pub(crate) fn home(&self) -> Rc<Home> {
         self.home.borrow().clone()
     }
@@ -380,7 +388,7 @@ impl Partition {
         Rc::ptr_eq(&self.home.borrow(), home)
     }
 
-    /// The topic's settings changed.
+    /// Applies changed topic settings.
     pub(crate) fn apply_settings(&self, settings: Rc<TopicSettings>) {
         *self.settings.borrow_mut() = settings;
         self.configure_log();
@@ -397,7 +405,7 @@ impl Partition {
         settings.log_config(&self.home(), settings.is_read_as_it_grows(self.is_led.get(), self.is_alone()))
     }
 
-    /// Closes the log, if it was ever opened; what to remember of it then.
+    /// Closes the log if it is open, and returns its catalogue entry.
     pub(crate) async fn close(self: &Rc<Self>) -> Result<Option<catalogue::Entry>, Error> {
         self.end_move().await;
         match self.log() {
@@ -406,12 +414,13 @@ impl Partition {
         }
     }
 
-    /// The catalogue is to say nothing of it any more.
+    /// Removes the partition from the catalogue.
     pub(crate) fn forget(&self) {
         self.home().forget(&self.dir);
     }
 
-    /// The topic is gone: the folder is set aside, durably. It is emptied in small steps in the background.
+    /// Deletes the replica of a deleted topic. Its directory is renamed durably, then emptied in small steps
+    /// in the background.
     pub(crate) async fn delete(self: Rc<Self>) {
         self.forget_move();
         self.end_replica();
@@ -419,14 +428,14 @@ impl Partition {
         match self.set_aside().await {
             Ok(Some(removal)) => host().spawn(Class::Background, Box::pin(leftovers::remove(removal))),
             Ok(None) => {}
-            Err(error) => tracing::error!(partition = %self.dir, %error, "log cannot be deleted"),
+            Err(error) => tracing::error!(partition = %self.dir, %error, "failed to delete the log"),
         }
     }
 
-    /// The log begins anew, empty; what it had is out of the way.
+    /// Discards the log, so that it is recreated empty when it is next opened.
     pub(crate) async fn begin_anew(self: &Rc<Self>) -> Result<(), Error> {
         let removal = match self.set_aside().await {
-            // `partition.metadata` is unreadable, which may be the very damage that is being repaired.
+            // `partition.metadata` is unreadable, which may be the very corruption that is being repaired.
             Err(Error::Corrupt { .. }) => {
                 Some(folder::delete(&self.home().disk, &self.dir.folder(), self.aside()).await?)
             }
@@ -441,7 +450,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Sets the folder aside under a name that no start takes for a partition.
+    /// Renames the directory to a `-delete` name, which startup does not treat as a partition.
     async fn set_aside(self: &Rc<Self>) -> Result<Option<Removal>, Error> {
         let was_open = match &*self.state.borrow() {
             State::Opening(_) | State::Open(_) => true,
@@ -454,13 +463,13 @@ impl Partition {
         let id = Uuid::from_u64_pair(host().random(), host().random());
         match log {
             Some(log) => log.delete(id).await.map(Some),
-            // Never opened, or damaged.
+            // The log was never opened, or is corrupt.
             None => leftovers::set_deleted_aside(&self.home().disk, &self.dir, id).await,
         }
     }
 }
 
-/// The one place where a medium's fault becomes Kafka's error code.
+/// The only place where a storage error is mapped to a Kafka error code.
 pub(crate) fn error_code(error: &Error) -> ErrorCode {
     match error {
         Error::OutOfRange { .. } => ErrorCode::OFFSET_OUT_OF_RANGE,

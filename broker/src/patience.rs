@@ -1,4 +1,4 @@
-//! Waiting that ends.
+//! Timeouts and deadlines for futures, on the reactor's clock.
 
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};
@@ -9,7 +9,7 @@ use std::time::Duration;
 use reactor::host;
 use storage::disk::LocalFuture;
 
-/// What a future gives, if it does in time.
+/// Awaits `future`; `None` if it does not complete within `timeout`.
 pub(crate) async fn within<T>(patience: Duration, future: impl Future<Output = T>) -> Option<T> {
     let (mut future, mut over) = (pin!(future), host().sleep(patience));
     poll_fn(|context| match future.as_mut().poll(context) {
@@ -19,7 +19,8 @@ pub(crate) async fn within<T>(patience: Duration, future: impl Future<Output = T
     .await
 }
 
-/// As [`within`], up to a time of [`reactor::Host::now_ns`]. What is ready already costs no timer.
+/// Like [`with_timeout`], with a deadline on the clock of [`reactor::Host::now_ns`]. No timer is created if
+/// the future is already ready.
 pub(crate) async fn before<T>(deadline_ns: u64, future: impl Future<Output = T>) -> Option<T> {
     let (mut future, mut over) = (pin!(future), None);
     let sleep = || host().sleep(Duration::from_nanos(deadline_ns.saturating_sub(host().now_ns())));
@@ -30,8 +31,8 @@ pub(crate) async fn before<T>(deadline_ns: u64, future: impl Future<Output = T>)
     .await
 }
 
-/// One timer for a series of waits that rarely time out. It stays set when a wait ends, and is set again
-/// only when it fires or an earlier deadline comes.
+/// One timer for a series of waits that rarely time out. It stays armed when a wait completes, and is rearmed
+/// only when it fires or an earlier deadline is needed.
 #[derive(Default)]
 pub(crate) struct Timer(RefCell<Option<Sleep>>);
 
@@ -58,7 +59,7 @@ impl Timer {
     }
 }
 
-/// By a clock that nobody sets.
+/// Milliseconds on the monotonic clock.
 pub(crate) fn now_ms() -> i64 {
-    i64::try_from(host().now_ns() / 1_000_000).expect("a machine runs for less than 584 years")
+    i64::try_from(host().now_ns() / 1_000_000).expect("uptime is less than 584 years")
 }

@@ -1,5 +1,5 @@
-//! A connection to another node: one request at a time. Kafka's nodes have one for each purpose, so that what waits in one holds up
-//! nothing else.
+//! A client connection to another node, with one request in flight at a time. As in Kafka, each purpose has
+//! its own connection, so that a slow request does not block unrelated ones.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -27,18 +27,18 @@ mod own_key;
 
 pub(crate) use own_key::OwnKey;
 
-/// Why a node gave no answer. The connection is closed; the next request opens another.
+/// Why a request to another node failed. The connection is closed, and the next request opens a new one.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum PeerError {
     #[error("{address} cannot be reached: {why}")]
     Unreachable { address: Address, why: String },
-    #[error("{address} has not answered {api} for {} ms", .patience.as_millis())]
+    #[error("{address} has not responded to {api} within {} ms", .patience.as_millis())]
     Silent { address: Address, api: &'static str, patience: Duration },
-    #[error("{address} refuses this node: {why}")]
+    #[error("authentication to {address} failed: {why}")]
     Refused { address: Address, why: String },
     #[error("{address} does not serve {api}")]
     Unserved { address: Address, api: &'static str },
-    #[error("{address} answers {api} with what makes no sense: {why}")]
+    #[error("{address} sent an invalid {api} response: {why}")]
     Malformed { address: Address, api: &'static str, why: String },
     #[error(
         "no active controller is known; check that a majority of the controllers is running and reachable"
@@ -46,14 +46,15 @@ pub(crate) enum PeerError {
     NoController,
 }
 
-/// How this node shows other ones who it is, and whom it believes. By default there is nothing to show.
+/// The TLS and SASL credentials with which this node connects to others. The default is plaintext without
+/// authentication.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Credentials {
     pub(crate) tls: Option<OwnKey>,
     pub(crate) login: Option<ClientLogin>,
 }
 
-/// Another node, for one purpose.
+/// A connection to another node for one purpose, opened on demand.
 pub(crate) struct Peer {
     address: Address,
     credentials: Credentials,
@@ -67,7 +68,7 @@ struct Open {
     served: BTreeMap<i16, i16>,
     correlation_id: i32,
     heard: BytesMut,
-    /// When the node wants to know anew who asks.
+    /// When the SASL session is about to expire and the connection must be replaced.
     until_ns: Option<u64>,
 }
 
@@ -77,16 +78,16 @@ impl Drop for Open {
     }
 }
 
-/// What an answer's decoded form may weigh for each of its bytes, and in any case.
+/// The memory budget for decoding a response: bytes per response byte, and a base amount.
 const WEIGHT: usize = 16;
 const WEIGHT_BASE: usize = 1 << 20;
-/// No answer that was asked for is larger.
+/// The size limit of a response; no valid one is larger.
 const ANSWER_BYTES_MAX: usize = 512 << 20;
-/// How much room is made for an answer before more of it has come.
+/// The most buffer space reserved for a response ahead of its arrival.
 const READ_BYTES: usize = 256 << 10;
-/// The first version whose answer every Kafka with a metadata log gives.
+/// The ApiVersions version to send, which every KRaft-based Kafka supports.
 const API_VERSIONS: i16 = 3;
-/// The least time that one of a name's addresses is given, so that a slow handshake can complete.
+/// The minimum connect timeout for each of a name's addresses, so that a slow handshake can complete.
 const CONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 impl Peer {
@@ -98,7 +99,7 @@ impl Peer {
         &self.address
     }
 
-    /// Asks in the highest version that both sides know, and waits for the answer.
+    /// Sends a request in the highest version that both sides support, and waits for the response.
     pub(crate) async fn ask<Q: Message, A: Message>(
         &mut self,
         request: &Q,
@@ -108,14 +109,15 @@ impl Peer {
         self.decode(&body, version)
     }
 
-    /// As `ask`; the answer's version and body.
+    /// Like `send`, but returns the response's version and undecoded body.
     pub(crate) async fn ask_undecoded<Q: Message>(
         &mut self,
         request: &Q,
         patience: Duration,
     ) -> Result<(i16, Bytes), PeerError> {
-        let api = Q::KEY.and_then(ApiKey::from_i16).expect("only requests are asked");
-        // Dropped half-way the connection is of no use: it is put back when the answer is there.
+        let api = Q::KEY.and_then(ApiKey::from_i16).expect("a request has an API key");
+        // Take the connection out until the response arrives, so that a cancelled request closes it instead
+        // of leaving it half-used.
         let open = self.open.take();
         let asking = async {
             let is_due = |open: &Open| open.until_ns.is_some_and(|until_ns| host().now_ns() >= until_ns);
@@ -142,7 +144,8 @@ impl Peer {
     async fn connect(&self, timeout: Duration) -> Result<Open, PeerError> {
         let mut addresses = resolve(&self.address).await.map_err(|why| self.unreachable(why))?;
         if addresses.len() > 1 {
-            // The timeout may not suffice for all of them: the next attempt must not try the same ones.
+            // Start at a random address: the timeout may not suffice for all, and the next attempt must not
+            // try the same ones.
             let first = host().random() as usize % addresses.len();
             addresses.rotate_left(first);
         }
@@ -154,7 +157,7 @@ impl Peer {
     /// Each address gets a share of the timeout, so that one which drops packets does not hide the others.
     async fn connect_to_any(&self, addresses: &[SocketAddr], timeout: Duration) -> Result<Open, PeerError> {
         let Some((last, others)) = addresses.split_last() else {
-            return Err(self.unreachable("its name has no address".to_owned()));
+            return Err(self.unreachable("the host name resolves to no address".to_owned()));
         };
         let share = (timeout / addresses.len() as u32).max(CONNECT_TIMEOUT_MIN);
         let mut failures = Vec::new();
@@ -194,7 +197,7 @@ impl Peer {
         }
     }
 
-    /// The body of the answer.
+    /// Sends one request on `open` and returns the body of its response.
     async fn exchange<Q: Message>(
         &self,
         open: &mut Open,
@@ -213,7 +216,7 @@ impl Peer {
         let answered = frame::decode_response_head(&mut reader, api, version)
             .map_err(|error| self.malformed(api, &error))?;
         if answered != correlation_id {
-            return Err(self.malformed(api, &format!("an answer to request {answered}")));
+            return Err(self.malformed(api, &format!("unexpected correlation id {answered}")));
         }
         Ok(answer.slice(answer.len() - reader.remaining()..))
     }
@@ -221,13 +224,13 @@ impl Peer {
     fn decode<A: Message>(&self, body: &Bytes, version: i16) -> Result<A, PeerError> {
         let budget = WEIGHT_BASE + body.len().saturating_mul(WEIGHT);
         let answer = A::decode(&mut Reader::with_budget(body, budget), version);
-        let api = A::KEY.and_then(ApiKey::from_i16).expect("only requests are answered");
+        let api = A::KEY.and_then(ApiKey::from_i16).expect("a response has an API key");
         answer.map_err(|error| self.malformed(api, &error))
     }
 
     async fn hear(&self, open: &mut Open, api: ApiKey) -> Result<Bytes, PeerError> {
         self.hear_bytes(open, LENGTH_BYTES).await?;
-        let prefix = open.heard[..LENGTH_BYTES].try_into().expect("so many bytes");
+        let prefix = open.heard[..LENGTH_BYTES].try_into().expect("the slice has the length of the prefix");
         let bytes =
             frame::frame_len(prefix, ANSWER_BYTES_MAX).map_err(|error| self.malformed(api, &error))?;
         open.heard.advance(LENGTH_BYTES);
@@ -238,14 +241,15 @@ impl Peer {
     async fn hear_bytes(&self, open: &mut Open, bytes: usize) -> Result<(), PeerError> {
         while open.heard.len() < bytes {
             if open.heard.is_empty() && !open.heard.try_reclaim(READ_BYTES) {
-                // The machine makes room for what comes, and a small answer takes no call of its own.
+                // With an empty buffer the reactor allocates on arrival, and a small response needs no system
+                // call of its own.
                 open.heard = BytesMut::new();
             } else {
                 open.heard.reserve((bytes - open.heard.len()).min(READ_BYTES));
             }
             let read = open.conn.read(&mut open.heard).await;
             match read {
-                Ok(0) => return Err(self.unreachable("it has closed the connection".to_owned())),
+                Ok(0) => return Err(self.unreachable("the node has closed the connection".to_owned())),
                 Ok(_) => {}
                 Err(error) => return Err(self.unreachable(error.to_string())),
             }
@@ -270,7 +274,7 @@ pub(crate) fn api_versions_request() -> ApiVersionsRequest {
     }
 }
 
-/// The addresses of a name. Whoever knows it may take long to say.
+/// Resolves a host name on a helper thread, because DNS lookups block.
 async fn resolve(address: &Address) -> Result<Vec<SocketAddr>, String> {
     if let Ok(ip) = address.host.parse() {
         return Ok(vec![SocketAddr::new(ip, address.port)]);

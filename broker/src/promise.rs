@@ -1,4 +1,5 @@
-//! A value that one task of this core waits for and another provides, once.
+//! A one-shot channel between tasks of one core, and helpers to run work in another task or on a helper
+//! thread.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -15,10 +16,10 @@ struct Slot<T> {
     waker: Option<Waker>,
 }
 
-/// The providing end. Dropping it unfulfilled leaves the waiting end pending for ever: keep it.
+/// The sending half. If it is dropped unfulfilled, the receiving half stays pending forever.
 pub(crate) struct Promise<T>(Rc<RefCell<Slot<T>>>);
 
-/// The waiting end.
+/// The receiving half.
 pub(crate) struct Promised<T>(Rc<RefCell<Slot<T>>>);
 
 pub(crate) fn promise<T>() -> (Promise<T>, Promised<T>) {
@@ -26,19 +27,19 @@ pub(crate) fn promise<T>() -> (Promise<T>, Promised<T>) {
     (Promise(slot.clone()), Promised(slot))
 }
 
-/// Runs as a task of its own, however long it is until somebody asks what came of it.
+/// Spawns `work` as its own task, so that it runs whether or not the result is being awaited.
 pub(crate) fn begun<T: 'static>(work: impl Future<Output = T> + 'static) -> Promised<T> {
     let (promise, promised) = promise();
     host().spawn(Class::Append, Box::pin(async move { promise.fulfil(work.await) }));
     promised
 }
 
-/// Has a helper thread do what takes long, and gives what comes of it.
+/// Runs slow or blocking work on a helper thread and returns its result.
 pub(crate) async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     outcome(work, |job| host().offload(job)).await
 }
 
-/// As [`aside`], of a step of a handshake: it is short, never blocks, and somebody waits for it.
+/// Like [`offload`], for a TLS handshake step, which is short, never blocks and has a client waiting.
 pub(crate) async fn aside_promptly<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     outcome(work, |job| host().offload_promptly(job)).await
 }
@@ -48,9 +49,9 @@ async fn outcome<T: Send + 'static>(
     offload: impl FnOnce(Job) -> LocalFuture<'static, ()>,
 ) -> T {
     let (said, heard) = mpsc::channel();
-    // Who has lost patience does not listen any more.
+    // The receiver is gone if the caller has timed out.
     offload(Box::new(move || _ = said.send(work()))).await;
-    heard.try_recv().expect("the work has ended")
+    heard.try_recv().expect("the work has completed")
 }
 
 impl<T> Promise<T> {

@@ -1,4 +1,5 @@
-//! Who a client is: what both sides of a login say. Bytes in, bytes out; what has to be looked up comes as an argument.
+//! SASL authentication, client and server side. The mechanisms map bytes to bytes; anything they need to look
+//! up is passed in.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -14,7 +15,7 @@ pub(crate) mod plain;
 pub(crate) mod scram;
 pub(crate) mod token;
 
-/// What nobody can guess, and can be printed.
+/// Generates an unpredictable, printable nonce.
 pub(crate) fn nonce(host: &dyn Host) -> String {
     let drawn: Vec<u8> = (0..3).flat_map(|_| host.random().to_be_bytes()).collect();
     STANDARD_NO_PAD.encode(drawn)

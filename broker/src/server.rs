@@ -1,4 +1,5 @@
-//! Starts in order (data directory, cores, ports, metadata, clients, control thread), stops in reverse.
+//! Broker startup and shutdown. Startup order is data directories, cores, ports, metadata, clients and
+//! control thread; shutdown is the reverse.
 
 use std::collections::{HashMap, HashSet};
 use std::future::ready;
@@ -43,10 +44,10 @@ mod strays;
 
 use keys::AllKeys;
 
-/// What a process ends with that failed.
+/// The process exit code after a fatal error.
 const FAILED: i32 = 1;
 
-/// Why the broker cannot start, or stopped.
+/// Why the broker failed to start, or stopped.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ServerError {
     #[error("{0}")]
@@ -63,36 +64,36 @@ pub(crate) enum ServerError {
     Membership(String),
 }
 
-/// What every core starts from.
+/// The startup state shared by all cores.
 struct Start {
     config: Arc<Config>,
     cluster_id: String,
-    /// What was found of them; core 0 takes it.
+    /// What was found in the data directories. Core 0 takes it.
     dirs: Mutex<Vec<DataDir>>,
     places: Vec<Place>,
     /// The index of the directory with the metadata log.
     metadata_log: usize,
-    /// Sees to the room that is put by there.
+    /// Creates or releases the ballast file in the metadata log's directory.
     ballast: fn(&Path),
     keys: AllKeys,
-    /// How many cores have their shard.
+    /// The number of cores that have created their shard.
     cores_ready: AtomicUsize,
-    /// Clients are let in: from here on a stop is one in order.
+    /// Set once clients are accepted. From then on a stop is graceful.
     is_open: Arc<AtomicBool>,
-    /// Core 0 tells the starting thread that clients can come, or why not.
+    /// Core 0 reports the result of startup to the main thread.
     started: mpsc::Sender<Result<Vec<Listening>, ServerError>>,
 }
 
-/// Where clients can come.
+/// A bound listener.
 #[derive(Debug)]
 struct Listening {
-    /// One or more, all with the same port.
+    /// One or more addresses, all with the same port.
     addresses: Vec<SocketAddr>,
-    /// The core whose own it is.
+    /// The core that the listener is dedicated to, if any.
     core: Option<usize>,
 }
 
-/// Runs the broker until it is told to stop.
+/// Runs the broker until it is stopped.
 pub(crate) fn run(mut config: Config) -> Result<(), ServerError> {
     let keys = AllKeys::read(&mut config)?;
     let config = Arc::new(config);
@@ -115,7 +116,8 @@ pub(crate) fn run(mut config: Config) -> Result<(), ServerError> {
         is_open: is_open.clone(),
         started,
     });
-    // Order: before the cores, whose helpers may take all threads that a limit leaves, and which let clients in.
+    // Order: start the signal thread before the cores, whose helpers may use up a thread limit, and which
+    // accept clients.
     let cores = Arc::new(OnceLock::new());
     signals::stop_on_signal(cores.clone(), is_open, config.shutdown_timeout())?;
     let machine = reactor::start(plan, Arc::new(move || Box::pin(core(start.clone()))))?;
@@ -138,7 +140,7 @@ pub(crate) fn run(mut config: Config) -> Result<(), ServerError> {
     joined.map_err(ServerError::from)
 }
 
-/// Tells every core to stop serving. Called from any thread, any number of times.
+/// Signals every core to stop serving. May be called from any thread, any number of times.
 fn stop(handle: &Handle) {
     for core in 0..handle.cores() {
         handle.send(core, Box::new(|| membership::begin_closing(&here())));
@@ -147,7 +149,7 @@ fn stop(handle: &Handle) {
 
 const CLUSTER: Cluster = Cluster { start_leader_epoch: leader_epochs::start, propose_isr: propose, repair };
 
-/// What one core runs, from start to stop.
+/// The main function of a core, from startup to shutdown.
 async fn core(start: Arc<Start>) {
     let metrics = Rc::new(Metrics::default());
     let homes = Home::all(&start.config, &start.places, &metrics, CLUSTER);
@@ -180,22 +182,24 @@ async fn core(start: Arc<Start>) {
     shard.until_released().await;
 }
 
-/// Core 0: ports, metadata, and when all is there, clients.
+/// Starts a standalone broker on core 0: binds the ports, loads the metadata and finally accepts clients.
 async fn lead(shard: &Rc<Shard>, start: &Start) -> Result<Vec<Listening>, ServerError> {
     let metadata = |error: ControllerError| ServerError::Metadata(error.to_string());
     let storage = |error: storage::Error| ServerError::Metadata(error.to_string());
-    // Order: bound before the registration, which says on which ports. Whoever connects already is served later.
+    // Order: bind before registering, because the registration contains the ports. Clients that connect
+    // already are served later.
     let listening = bind(shard).await?;
     let ports: Vec<u16> = listening.iter().map(|it| it.addresses[0].port()).collect();
-    let mut dirs = std::mem::take(&mut *start.dirs.lock().expect("nobody else had it"));
+    let mut dirs = std::mem::take(&mut *start.dirs.lock().expect("the lock is not poisoned"));
     let (metadata_home, found) = (&shard.homes[start.metadata_log], &dirs[start.metadata_log]);
     let metadata_dir = found.id.unwrap_or(found.fresh_id);
     let mut node = Node::of(&start.config, &ports, &start.cluster_id, metadata_dir);
     let found = Replayed::read(metadata_home, &node).await.map_err(metadata)?;
-    tracing::info!(topics = found.image().topics.len(), "metadata is read");
+    tracing::info!(topics = found.image().topics.len(), "loaded the metadata");
     let log_dirs = shard.homes.iter().filter(|home| home.place.is_log_dir).count();
     let judged = judgement::judge(shard, &mut dirs[..log_dirs], found.image()).await?;
-    // Order: up to here a start that is refused has changed nothing. From here on a crash is a crash, and room is needed.
+    // Order: a start that is refused before this point has changed nothing. From here on a crash needs
+    // recovery, and free space is needed.
     (start.ballast)(&start.places[start.metadata_log].path);
     judgement::settle(shard, &dirs, &judged).await.map_err(storage)?;
     node.metadata_dir = metadata_home.directory_id.get();
@@ -203,14 +207,15 @@ async fn lead(shard: &Rc<Shard>, start: &Start) -> Result<Vec<Listening>, Server
     let stops = last_stops(shard).await.map_err(storage)?;
     let (controller, replayed) = Controller::lead(found, &node).await.map_err(metadata)?;
     let epochs = controller.epochs();
-    tracing::info!(epoch = epochs.current, ours_since = epochs.ours_since, "leads the metadata log");
+    tracing::info!(epoch = epochs.current, ours_since = epochs.ours_since, "became leader of the metadata log");
     end_with(controller.failed());
     let removed = removed_topics(replayed.records.iter().map(|(_, record)| record));
-    // Order: what is noted of a log counts only where the metadata says that it lies.
+    // Order: publish the metadata first, because a catalogue entry is valid only in the directory that the
+    // metadata assigns.
     shard.publish_replayed(replayed).await;
     prepare_logs(shard, stops, epochs).await.map_err(storage)?;
     forget_noted(shard, removed.keys().cloned().collect()).await;
-    // Order: the epochs' rise is durable before the marker that asks for it goes.
+    // Order: the raised leader epochs are durable before the marker that requests them is removed.
     let left_behind = unsynced::left_behind(&shard.homes).await.map_err(storage)?;
     shard.take_office(controller, &node, judged.assignments, left_behind).await.map_err(metadata)?;
     unsynced::begin(&shard.homes).await.map_err(storage)?;
@@ -230,7 +235,7 @@ async fn lead(shard: &Rc<Shard>, start: &Start) -> Result<Vec<Listening>, Server
     Ok(listening)
 }
 
-/// On every core but core 0, which starts its own when it has nothing else to do.
+/// Starts the periodic tasks on every core except core 0, which starts its own when startup is complete.
 async fn start_chores(shard: &Rc<Shard>) {
     let starting = shard.on_every_core(|shard| {
         let shard = shard.clone();
@@ -243,7 +248,7 @@ async fn start_chores(shard: &Rc<Shard>) {
     starting.await;
 }
 
-/// What earlier runs had set aside, or had no time to.
+/// Removes the directories of deleted topics that earlier runs left behind.
 async fn clear_leftovers(shard: &Shard, removed: &HashMap<String, Vec<Uuid>>) -> Result<(), ServerError> {
     for home in &shard.homes {
         let cleared = leftovers::clear(home.disk.clone(), removed).await;
@@ -252,19 +257,19 @@ async fn clear_leftovers(shard: &Shard, removed: &HashMap<String, Vec<Uuid>>) ->
     Ok(())
 }
 
-/// Without its metadata log no broker goes on.
+/// Exits the process if the metadata log fails, since the broker cannot continue without it.
 fn end_with(failed: LocalFuture<'static, Option<storage::Error>>) {
     let watching = async move {
         if let Some(error) = failed.await {
-            // Kafka: halts.
-            tracing::error!(%error, "the metadata log has failed: the broker ends");
+            // Kafka: halts too.
+            tracing::error!(%error, "the metadata log has failed: the broker ends; check the disk of its data directory");
             host().exit(FAILED);
         }
     };
     host().spawn(Class::Background, Box::pin(watching));
 }
 
-/// Opens every listener on the core that will accept there: its own, or core 0.
+/// Binds every listener on the core that will accept on it: its dedicated core, or core 0.
 async fn bind(shard: &Rc<Shard>) -> Result<Vec<Listening>, ServerError> {
     let mut bound = Vec::new();
     for (index, listener) in shard.config.listeners.iter().enumerate() {
@@ -285,14 +290,14 @@ async fn bind(shard: &Rc<Shard>) -> Result<Vec<Listening>, ServerError> {
     Ok(bound)
 }
 
-/// Lets clients in on this core's sockets.
+/// Starts accepting clients on this core's sockets.
 fn accept(shard: &Rc<Shard>) {
     for (index, socket) in shard.bound.take() {
         host().spawn(Class::Append, Box::pin(accept_all(shard.clone(), socket, index)));
     }
 }
 
-/// Takes the markers of a clean stop away.
+/// Reads and removes the clean shutdown marker of each directory.
 async fn last_stops(shard: &Rc<Shard>) -> Result<Vec<LastStop>, storage::Error> {
     let mut stops = Vec::new();
     for home in &shard.homes {
@@ -301,7 +306,8 @@ async fn last_stops(shard: &Rc<Shard>) -> Result<Vec<LastStop>, storage::Error> 
     Ok(stops)
 }
 
-/// What earlier runs left: what their logs look like, and what only their commit logs hold.
+/// Loads what earlier runs left: the catalogues that describe their logs, and the records that only their
+/// commit logs hold.
 async fn prepare_logs(shard: &Rc<Shard>, stops: Vec<LastStop>, epochs: Epochs) -> Result<(), storage::Error> {
     let gathered = shard.gather_catalogues(epochs).await?;
     let loading = shard.on_every_core(move |shard| {
@@ -322,8 +328,8 @@ async fn prepare_logs(shard: &Rc<Shard>, stops: Vec<LastStop>, epochs: Epochs) -
     shard.load_commit_logs().await
 }
 
-/// Kafka's checkpoint files name no topic ids. What they say is kept on the core of the partition that has the name now, and
-/// for none whose name another topic had before.
+/// Filters the offsets from Kafka's checkpoint files, which have no topic ids. An entry is kept only on the
+/// core that owns the partition, and only if no deleted topic had the same name.
 async fn forget_noted(shard: &Rc<Shard>, removed: HashSet<String>) {
     let removed = Arc::new(removed);
     shard
@@ -343,20 +349,22 @@ async fn forget_noted(shard: &Rc<Shard>, removed: HashSet<String>) {
         .await;
 }
 
-/// Core 0 closes all: answers what is under way, then leaves the logs so that the next start reads next
-/// to nothing. A core that hangs here is ended by the second signal or its time-out.
+/// Shuts the broker down from core 0: completes the requests in flight, then closes the logs so that the next
+/// start has almost nothing to read. If a core hangs here, a second signal or the shutdown timeout ends the
+/// process.
 async fn close(shard: &Rc<Shard>, was_open: bool) {
     let patience = shard.config.shutdown_timeout() / 2;
     shard
         .on_every_core(move |shard| {
-            // It may hear of the stop from here first.
+            // This may reach the core before the stop signal does.
             shard.begin_closing();
             let shard = shard.clone();
             Box::pin(async move { shard.drain(patience).await })
         })
         .await;
     if was_open {
-        // Order: before this run's commit logs go, which may record that batches of earlier ones were truncated.
+        // Order: replay before this run's commit logs are removed, since they may record that batches of
+        // earlier ones were truncated.
         shard.replay_left().await;
     }
     let closing = shard.on_every_core(|shard| {
@@ -371,7 +379,8 @@ async fn close(shard: &Rc<Shard>, was_open: bool) {
     if shard.controller.borrow().is_some() || membership::leave(shard).await {
         shard.leave_office().await;
         if let Err(error) = shard.seal(&closed, broker_epoch).await {
-            tracing::error!(%error, "the stop is not marked clean; the next start recovers");
+            tracing::error!(%error, "failed to write the clean shutdown state: the stop is not marked clean; the next start \
+                 recovers");
         }
     }
     shard

@@ -1,5 +1,6 @@
-//! What one core owns: connections, partitions with their logs, its copy of the metadata. No locks, no
-//! atomics, nothing shared; work for another core is a message (`mailbox.rs`).
+//! The state that one core owns: connections, partitions with their logs, and a metadata image. Nothing is
+//! shared between cores, so there are no cross-thread locks or atomics; work for another core is sent as a
+//! message (`mailbox.rs`).
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -110,42 +111,43 @@ pub(crate) struct Shard {
     pub(crate) core: usize,
     pub(crate) cores: usize,
     pub(crate) config: Arc<Config>,
-    /// What of it has changed since.
+    /// The current values of the broker settings that can change at runtime.
     pub(crate) live: Cell<Live>,
-    /// This core's copy of what the cluster has decided; every core applies the same records.
+    /// This core's metadata image. Every core applies the same records.
     pub(crate) image: Rc<RefCell<Image>>,
     pub(crate) whole_metadata: WholeMetadata,
-    /// In the same order in every run that has the same ids, which nobody but the controller chooses.
+    /// The replicas that this core owns. The fixed hash seed makes iteration order deterministic; it is safe
+    /// because only the controller chooses topic ids.
     pub(crate) partitions: RefCell<HashMap<PartitionId, Rc<Partition>, FixedState>>,
-    /// Settings of topics, each worked out when one of its partitions is first asked for.
+    /// Topic settings, each computed on the first use of one of the topic's partitions.
     pub(crate) topic_settings: RefCell<HashMap<Uuid, Rc<TopicSettings>>>,
-    /// Those for partitions first.
+    /// The log directories; those that hold partitions come first.
     pub(crate) homes: Vec<Rc<Home>>,
-    /// Directories of partitions that the image does not say, or not as it is.
+    /// The actual log directory of each partition whose directory is missing or wrong in the metadata image.
     pub(crate) places: RefCell<Arc<HashMap<PartitionId, Uuid>>>,
     pub(crate) connections: Connections,
-    /// Sockets of this core, each with the index of its listener, until clients are let in.
+    /// This core's bound sockets, each with its listener's index, until the broker starts accepting clients.
     pub(crate) bound: RefCell<Vec<(usize, Rc<dyn Listener>)>>,
     pub(crate) keys: RefCell<Keys>,
-    /// Towards brokers and controllers.
+    /// The TLS keys for outgoing connections to brokers and controllers.
     pub(crate) own_keys: RefCell<Vec<OwnKey>>,
-    /// For other brokers.
+    /// The credentials for connections to other brokers.
     pub(crate) credentials: RefCell<Credentials>,
-    /// Core 0 deals connections and runs the controller; elsewhere these stay empty.
+    /// Distributes connections among the cores. This field and the next two are used only on core 0.
     pub(crate) dealt: RefCell<Dealt>,
     connection_limits: RefCell<ConnectionLimits>,
     pub(crate) controller: RefCell<Option<Rc<Controller>>>,
-    /// Core 0, where the controllers are other nodes.
+    /// The broker lifecycle state. Set only on core 0, and only with remote controllers.
     member: RefCell<Option<Rc<Member>>>,
-    /// Core 0: this broker has registered, and may lead.
+    /// Core 0 only: this broker has registered and may lead partitions.
     is_in_office: Cell<bool>,
-    /// 0 where the controllers are those of the configuration.
+    /// The level of the `kraft.version` feature; 0 with a static quorum.
     pub(crate) kraft_version: Cell<i16>,
-    /// What other brokers lead, of which this core has copies.
+    /// The replica fetchers for the partitions that this core follows.
     following: Following,
-    /// Of replicas, by side.
+    /// The replication throttles for the leader side and the follower side.
     throttles: [Throttle; 2],
-    /// They are followed, and it is known what is led here.
+    /// Replication has started: followers are fetching, and it is known which partitions this core leads.
     has_replicas: Cell<bool>,
     assignments: Assignments,
     jwks: JwksOfListeners,
@@ -157,30 +159,30 @@ pub(crate) struct Shard {
     pub(crate) read_budget: ReadBudget,
     pub(crate) sessions: RefCell<Sessions>,
     pub(crate) reads: Reads,
-    /// Frames fetch answers; one is enough, for it is never kept across an await.
+    /// Encodes fetch responses. One is enough because it is never held across an await.
     pub(crate) fetch_writer: RefCell<FetchResponseWriter>,
     pub(crate) producer_ids: ProducerIds,
-    /// Of the groups that live on this core.
+    /// The group coordinators on this core.
     pub(crate) groups: Coordinators<Groups>,
     pub(crate) transactions: Coordinators<Transactions>,
     pub(crate) verifying: Verifying,
     marker_health: transactions::MarkerHealth,
-    /// Other ones.
+    /// Connections to the other brokers.
     brokers: Brokers,
     pub(crate) cleaning: Cleaning,
-    /// Clients of this core that push their metrics.
+    /// The clients on this core that push their metrics.
     pub(crate) telemetry: RefCell<Telemetry>,
     moves: Moves,
     new_replicas: NewReplicas,
     audit: Rc<Audit>,
     auto_creation: AutoCreation,
-    /// Core 0: the commit logs of earlier runs by data directory, until they are replayed and removed.
+    /// Core 0 only: the commit logs of earlier runs, by log directory, until they are replayed and removed.
     left_commit_logs: RefCell<Vec<commit_logs::files::Files>>,
     /// When the catalogues were last written.
     pub(crate) checkpointed_ns: Cell<u64>,
-    /// How often.
+    /// How many times the catalogues have been written.
     checkpoints: Cell<u64>,
-    /// Held by whom `turn_to_note` lets.
+    /// Serializes writes of the checkpoint files; see `lock_checkpoints`.
     noting: Mutex<()>,
     closing: Cell<bool>,
     until_closing: RefCell<Option<Promise<()>>>,
@@ -264,7 +266,7 @@ impl Shard {
         self.closing.get()
     }
 
-    /// No new connections; what is under way is finished. May be called again.
+    /// Starts the shutdown: no new connections are accepted, and requests in flight complete. Idempotent.
     pub(crate) fn begin_closing(&self) {
         self.closing.set(true);
         self.reads.wake_all();
@@ -277,7 +279,7 @@ impl Shard {
         }
     }
 
-    /// Waits for that. One task of the core does.
+    /// Waits until the shutdown starts. Only one task per core may wait.
     pub(crate) async fn until_closing(&self) {
         if !self.closing.get() {
             let (promise, promised) = promise();
@@ -288,7 +290,8 @@ impl Shard {
 }
 
 impl Shard {
-    /// Waits until what is under way is answered, or patience ends; then closes every connection.
+    /// Waits until all requests in flight have completed or the timeout expires, then closes every
+    /// connection.
     pub(crate) async fn drain(&self, patience: Duration) {
         let deadline_ns = host().now_ns() + patience.as_nanos() as u64;
         while self.connections.are_busy() && host().now_ns() < deadline_ns {
@@ -297,7 +300,7 @@ impl Shard {
         self.connections.close_all();
     }
 
-    /// Everything is closed: the core may end.
+    /// Signals that everything is closed and the core may exit.
     pub(crate) fn release(&self) {
         self.released.set(true);
         let waiting = self.until_released.borrow_mut().take();
@@ -314,33 +317,33 @@ impl Shard {
         }
     }
 
-    /// This broker's registration; -1 before it.
+    /// The epoch of this broker's registration; -1 before it has registered.
     pub(crate) fn broker_epoch(&self) -> i64 {
         self.image.borrow().brokers.get(&self.config.node_id).map_or(-1, |broker| broker.epoch)
     }
 }
 
-/// How often a stopping core looks whether its connections are done.
+/// How often a stopping core checks whether its connections are idle.
 const DRAIN_STEP: Duration = Duration::from_millis(10);
 
 thread_local! {
     static HERE: RefCell<Option<Rc<Shard>>> = const { RefCell::new(None) };
 }
 
-/// The shard of this core: for work that arrives from elsewhere.
+/// Returns the current core's shard, for work that arrives from another core.
 ///
 /// # Panics
-/// Before the core's shard is set.
+/// If the core's shard has not been set yet.
 pub(crate) fn here() -> Rc<Shard> {
-    HERE.with(|slot| slot.borrow().clone()).expect("set at the core's start")
+    HERE.with(|slot| slot.borrow().clone()).expect("the shard is set when the core starts")
 }
 
-/// Makes this the core's shard, once, at its start.
+/// Sets the current core's shard. Called once, when the core starts.
 pub(crate) fn set_here(shard: &Rc<Shard>) {
     HERE.with(|slot| *slot.borrow_mut() = Some(shard.clone()));
 }
 
-/// Exchanges it: a simulator's thread is each core in turn.
+/// Swaps the current shard, for the simulator, which runs all cores on one thread.
 pub(crate) fn swap_here(other: &mut Option<Rc<Shard>>) {
     HERE.with(|slot| std::mem::swap(&mut *slot.borrow_mut(), other));
 }

@@ -1,6 +1,8 @@
-//! Client metrics (KIP-714): which clients of this core push, when they may, and what they have pushed.
+//! Client metrics (KIP-714): the client instances on this core, when they may push, and what they have
+//! pushed.
 //!
-//! What clients are asked for is decided by `cluster::client_metrics`. Time is an argument here, and nothing waits.
+//! `cluster::client_metrics` decides which metrics are requested from a client. This module takes the time as
+//! an argument and never waits.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -18,66 +20,68 @@ mod otlp;
 
 pub(crate) use otlp::Pushed;
 
-/// One core's clients.
+/// The client telemetry state of one core.
 #[derive(Default)]
 pub(crate) struct Telemetry {
     subscriptions: Vec<Subscription>,
-    /// Counts how often these have changed.
+    /// Incremented whenever the subscriptions change.
     version: u64,
     instances: HashMap<Uuid, Instance>,
-    /// Pushed, and not shown.
+    /// Data points that were pushed but are not exported.
     left_out: u64,
 }
 
-/// A client that is or was here.
+/// A client instance that is or was connected to this core.
 struct Instance {
-    /// Where it came from last.
+    /// The address of its latest connection.
     peer: SocketAddr,
-    /// None since it has left.
+    /// `None` after the client has disconnected.
     conversation: Option<Conversation>,
-    /// Forgotten if nothing is heard until then.
+    /// The instance expires at this time unless it sends another request.
     until_ms: u64,
     pushed: Arc<[Series]>,
-    /// What that takes on the metrics page, about.
+    /// The approximate size of its series on `/metrics`.
     bytes: usize,
 }
 
-/// What was asked of a client, and what it has done about it.
+/// A client's subscription and its progress in the push protocol.
 struct Conversation {
     version: u64,
     wanted: Wanted,
-    /// When it last asked or pushed.
+    /// The time of its last accepted GetTelemetrySubscriptions or PushTelemetry request.
     heard_ms: Option<u64>,
-    /// It has asked since it last pushed.
+    /// Whether it has requested its subscription since its last push.
     has_asked: bool,
-    /// It has said its last word.
+    /// Whether it has sent its terminating push.
     is_over: bool,
-    /// What the last answer said.
+    /// The error code of the last response.
     error: ErrorCode,
 }
 
-/// Kafka: what clients may pack metrics with, the best first. They may also leave it.
+/// Kafka: the codecs with which clients may compress metrics, in order of preference. Compression is
+/// optional.
 pub(crate) const CODECS: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
 
-/// Kafka: so many clients are remembered.
+/// Kafka: the maximum number of cached client instances.
 const INSTANCES_MAX: usize = 16_384;
-/// How long a silent client is remembered at least. One that has left is shown so long, for its last words to be read.
+/// The minimum time that an inactive client is kept. A disconnected one is exported this long, so that its
+/// last push can be scraped.
 const REMEMBERED_MS: u64 = 60_000;
-/// And how many times it may miss its turn.
+/// The number of push intervals that a client may miss before it expires.
 const TURNS_MISSED_MAX: u64 = 3;
-/// What the clients of a core may take on the metrics page.
+/// The most bytes that the clients of one core may take on `/metrics`.
 const BYTES_MAX: usize = 32 << 20;
-/// What may come out of what was packed: names repeat, so it is much more than `telemetry.max.bytes`.
+/// The limit for a decompressed push. Names repeat, so it is much larger than `telemetry.max.bytes`.
 const UNPACKED_BYTES_MAX: usize = 16 << 20;
 
 impl Telemetry {
-    /// From now on clients are asked for this.
+    /// Replaces the subscriptions.
     pub(crate) fn subscribe(&mut self, subscriptions: Vec<Subscription>) {
         self.subscriptions = subscriptions;
         self.version += 1;
     }
 
-    /// A client asks what it shall push.
+    /// Handles GetTelemetrySubscriptions: returns what the client should push.
     pub(crate) fn ask(
         &mut self,
         client: &Client,
@@ -85,7 +89,7 @@ impl Telemetry {
         now_ms: u64,
     ) -> Result<Wanted, ErrorCode> {
         let conversation = self.conversation(client, peer, now_ms);
-        // After these it asks again at once.
+        // After these errors a client requests its subscription again immediately.
         let is_told_to = [ErrorCode::UNKNOWN_SUBSCRIPTION_ID, ErrorCode::UNSUPPORTED_COMPRESSION_TYPE]
             .contains(&conversation.error);
         if !is_told_to && !conversation.is_due(now_ms) {
@@ -97,7 +101,7 @@ impl Telemetry {
         Ok(conversation.wanted.clone())
     }
 
-    /// A client pushes: whether it may, before anybody looks at what.
+    /// Checks whether a client may push now, before the payload is decoded.
     pub(crate) fn admit(
         &mut self,
         client: &Client,
@@ -113,10 +117,10 @@ impl Telemetry {
         admitted
     }
 
-    /// What was pushed takes the place of what the client has pushed before.
+    /// Replaces the client's previous series with the result of decoding a push.
     pub(crate) fn take_in(&mut self, id: Uuid, read: Result<Pushed, ErrorCode>) -> ErrorCode {
         let all_bytes: usize = self.instances.values().map(|instance| instance.bytes).sum();
-        // It may be forgotten by now.
+        // The instance may have expired meanwhile.
         let Some(instance) = self.instances.get_mut(&id) else { return ErrorCode::NONE };
         match read {
             Ok(Pushed { series, left_out }) => {
@@ -136,7 +140,7 @@ impl Telemetry {
         }
     }
 
-    /// A connection has ended. The client may have come back by another one before that was noticed.
+    /// Handles a closed connection. Ignored if the client has already reconnected from another address.
     pub(crate) fn left(&mut self, id: Uuid, peer: SocketAddr, now_ms: u64) {
         if let Some(instance) = self.instances.get_mut(&id).filter(|instance| instance.peer == peer) {
             instance.conversation = None;
@@ -157,7 +161,8 @@ impl Telemetry {
         }
     }
 
-    /// With that client; a new one if it is not known, or if something else is wanted than it was told.
+    /// Returns the client's session. A new one is created if the client is unknown or the subscriptions have
+    /// changed.
     fn conversation(&mut self, client: &Client, peer: SocketAddr, now_ms: u64) -> &mut Conversation {
         if !self.instances.contains_key(&client.instance_id) {
             self.make_room();
@@ -173,7 +178,7 @@ impl Telemetry {
         instance.conversation.insert(conversation)
     }
 
-    /// The client goes that would have to go first.
+    /// If the cache is full, evicts the instance that would expire first.
     fn make_room(&mut self) {
         if self.instances.len() < INSTANCES_MAX {
             return;
@@ -192,7 +197,7 @@ impl Conversation {
         self.wanted.interval_ms.unsigned_abs().into()
     }
 
-    /// The client was silent for as long as it was told to be.
+    /// Whether a full push interval has passed since the client's last request.
     fn is_due(&self, now_ms: u64) -> bool {
         self.heard_ms.is_none_or(|heard_ms| now_ms - heard_ms >= self.interval_ms())
     }
@@ -201,7 +206,7 @@ impl Conversation {
         if self.is_over {
             return Err(ErrorCode::INVALID_REQUEST);
         }
-        // The first push after it has asked may come soon, so that not all clients push at once.
+        // The first push after a subscription request may come early, because clients add jitter.
         if self.has_asked || self.is_due(now_ms) {
             self.heard_ms = Some(now_ms);
             self.has_asked = false;
@@ -218,13 +223,13 @@ impl Conversation {
     }
 }
 
-/// What a push says, or why it says nothing. It takes its time: not for a core.
+/// Decompresses and decodes a push. Too slow to run on a core.
 pub(crate) fn read(
     push: &PushTelemetryRequest,
     client_id: &str,
     bytes_max: usize,
 ) -> Result<Pushed, ErrorCode> {
-    let codec = Codec::from_attributes(push.compression_type.into()).expect("looked at when it was admitted");
+    let codec = Codec::from_attributes(push.compression_type.into()).expect("the codec was checked on admission");
     let unpacked = decompress(codec, &push.metrics, UNPACKED_BYTES_MAX.max(bytes_max));
     let unpacked = unpacked.map_err(|error| match error {
         DecompressError::TooLarge { .. } => ErrorCode::TELEMETRY_TOO_LARGE,

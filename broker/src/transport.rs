@@ -1,4 +1,4 @@
-//! TLS: a connection over a connection, and the keys it needs.
+//! TLS: an encrypted connection on top of a plain one, and its keys and certificates.
 
 pub(crate) mod certificate;
 pub(crate) mod chain;

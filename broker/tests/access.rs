@@ -1,6 +1,7 @@
-//! Each API asks for the rights that `docs/rights.md` says, and each of them makes a difference.
+//! Each API requires the permissions that `docs/rights.md` lists, and each of them affects the response.
 //!
-//! Nobody logs in here: callers are told apart by the loopback address that they come from, and each has rights of its own.
+//! No client authenticates here. Callers are distinguished by their loopback source address, and each has its
+//! own ACLs.
 #![allow(clippy::disallowed_methods, reason = "a test of processes needs processes, files and ports")]
 
 #[path = "access/changing_metadata.rs"]
@@ -31,7 +32,7 @@ http_listen = '127.0.0.1:0'
 audit_log = 'all'
 ";
 
-/// An operation and a type of resource, in Kafka's words.
+/// An operation and a resource type, by Kafka's names.
 type Right = (String, String);
 
 const OPERATIONS: [&str; 13] = [
@@ -67,16 +68,16 @@ fn allow(host: Ipv4Addr, (operation, resource): (&str, &str)) -> AclCreation {
     }
 }
 
-/// What the manual says, by API.
+/// The documented permissions, by API.
 fn rights() -> BTreeMap<String, Vec<Right>> {
     let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/rights.md"))
-        .expect("the manual");
+        .expect("the page of permissions is readable");
     let mut rights: BTreeMap<String, Vec<Right>> = BTreeMap::new();
     for row in manual.lines().skip_while(|line| !line.starts_with("|--")).skip(1) {
         let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
         let [api, operation, resource] = cells[..] else { panic!("{row}") };
         let of_api = rights.entry(api.to_owned()).or_default();
-        // Only who has logged in is given tokens: see tests/logins.rs.
+        // Delegation tokens require authentication; tests/logins.rs covers them.
         if !operation.is_empty() && !api.ends_with("DelegationToken") {
             of_api.push((operation.to_owned(), resource.to_owned()));
         }
@@ -84,13 +85,13 @@ fn rights() -> BTreeMap<String, Vec<Right>> {
     rights
 }
 
-/// Who has which rights, and comes from where.
+/// A source address and the permissions granted to it.
 struct Caller {
     host: Ipv4Addr,
     rights: BTreeSet<Right>,
 }
 
-/// One for each part of the rights.
+/// One caller for each subset of the permissions.
 fn callers(question: usize, rights: &[Right]) -> Vec<Caller> {
     let caller = |part: u8| {
         let chosen = rights.iter().enumerate().filter(|(at, _)| part >> at & 1 == 1);
@@ -125,7 +126,7 @@ fn every_right_of_every_api_makes_a_difference() {
     for (question, callers) in questions.iter().zip(&callers) {
         let answers: Vec<String> = callers.iter().map(|caller| answered(address, question, caller)).collect();
         let answer_of = |rights: &BTreeSet<Right>| {
-            answers[callers.iter().position(|caller| caller.rights == *rights).expect("a caller with these")]
+            answers[callers.iter().position(|caller| caller.rights == *rights).expect("a caller with these permissions")]
                 .as_str()
         };
         for (caller, answer) in callers.iter().zip(&answers) {
@@ -145,7 +146,7 @@ fn every_right_of_every_api_makes_a_difference() {
 
 fn answered(address: std::net::SocketAddr, question: &Question, caller: &Caller) -> String {
     let said = (question.ask)(&mut Wire::connect_from(caller.host, address), caller.host.octets()[3]);
-    // Names and what may be done count, and above all errors.
+    // Compare only error codes, names and authorized operations.
     let kept = |part: &&str| {
         ["error_code: ", "operations: ", "group_id: ", "name: ", "transactional_id: ", "topic: "]
             .iter()
@@ -154,7 +155,7 @@ fn answered(address: std::net::SocketAddr, question: &Question, caller: &Caller)
     said.split(", ").filter(kept).collect::<Vec<_>>().join(", ")
 }
 
-/// In the words of Kafka's audit log.
+/// Checks the audit log, which has Kafka's format.
 fn check_audit(broker: &Started) {
     let line = |verdict: &str, operation: &str, resource: &str, rule: &str| {
         let (log, start) = (

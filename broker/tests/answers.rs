@@ -1,5 +1,5 @@
-//! Answers that clients build on, where it is easy to give others: over logs that Apache Kafka wrote, and of consumers that
-//! are behind, wait, or see their topic go.
+//! Responses that clients depend on and that are easy to get wrong: for logs that Apache Kafka wrote, and for
+//! consumers that are behind or waiting.
 #![allow(clippy::disallowed_methods, reason = "a test of processes needs processes, files, ports and time")]
 
 #[path = "answers/log_of_kafka.rs"]
@@ -63,13 +63,13 @@ fn offset_of(wire: &mut Wire, timestamp: i64, isolation_level: i8) -> i64 {
     partition.offset
 }
 
-/// As Apache Kafka answers over the same log.
+/// Checks that the responses match Apache Kafka's for the same log.
 fn check_committed(broker: &Started) {
     let mut wire = Wire::connect(broker.listening()[0]);
     let all = fetch(&mut wire, 0, 0, Duration::ZERO);
     assert_eq!(base_offsets(&all), Vec::from_iter(0..HIGH_WATERMARK));
     assert_eq!((all.high_watermark, all.last_stable_offset), (HIGH_WATERMARK, LAST_STABLE_OFFSET));
-    assert_eq!(all.aborted_transactions, None, "nobody asked");
+    assert_eq!(all.aborted_transactions, None, "a read_uncommitted fetch lists no aborted transactions");
     for from in 0..=HIGH_WATERMARK {
         let found = fetch(&mut wire, from, READ_COMMITTED, Duration::ZERO);
         assert_eq!(found.error_code, 0);
@@ -98,7 +98,7 @@ fn a_reader_of_committed_records_gets_what_kafka_gives_it() {
     let broker = Started::on(&folder, SETTINGS);
     check_committed(&broker);
     assert_eq!(consumed(&broker), COMMITTED);
-    // Killed before and after the catalogue knows the log, and stopped in order.
+    // The broker is killed before and after the catalogue lists the log, and then shut down cleanly.
     drop(broker);
     let broker = Started::on(&folder, SETTINGS);
     check_committed(&broker);
@@ -107,11 +107,11 @@ fn a_reader_of_committed_records_gets_what_kafka_gives_it() {
     check_committed(&broker);
 }
 
-/// What our own consumer prints.
+/// The lines that `millstream consume` prints.
 fn consumed(broker: &Started) -> Vec<String> {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_millstream"));
     let bootstrap = broker.listening()[0].to_string();
-    let said = command.args(["consume", TOPIC, "-e", "--bootstrap", &bootstrap]).output().expect("it runs");
+    let said = command.args(["consume", TOPIC, "-e", "--bootstrap", &bootstrap]).output().expect("the binary runs");
     assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
     String::from_utf8_lossy(&said.stdout).lines().map(str::to_owned).collect()
 }
@@ -135,10 +135,10 @@ fn a_batch_of_a_transaction_that_nobody_began_is_refused() {
     };
     let request = FindCoordinatorRequest { key: "payments".to_owned(), key_type: 1, ..Default::default() };
     let found: FindCoordinatorResponse = wire.ask(3, &request);
-    assert_eq!(found.error_code, 0, "the answer comes when the topic of transactions is there");
+    assert_eq!(found.error_code, 0, "FindCoordinator responds once the transaction state topic exists");
     check_in_transaction(&mut wire, producer_id, 0, ErrorCode::INVALID_PRODUCER_ID_MAPPING);
     check_committed(&broker);
-    // The one that Kafka left in the middle of its transaction goes on in it.
+    // The producer whose transaction Kafka left open continues it.
     check_in_transaction(&mut wire, log_of_kafka::OPEN, 1, ErrorCode::NONE);
 }
 
@@ -171,19 +171,19 @@ fn very_regular_records_are_taken_in_their_turn_however_little_they_pack_to() {
     for codec in [Codec::Gzip, Codec::Lz4, Codec::Zstd] {
         let regular = batch_of(codec, &vec![0; 100 << 20]);
         assert!(regular.len() < 1 << 20, "{codec:?}: {} bytes", regular.len());
-        // The others need not wait for an answer to come behind it.
+        // The other batches are pipelined behind the large one.
         for (id, batch) in (0..).zip([&regular, &batch_of(Codec::None, b"x"), &batch_of(codec, b"y")]) {
             wire.send(&frame(9, id, &produce_request(TOPIC, 0, Some(batch), -1))).expect("sent");
         }
         for _ in 0..3 {
-            let Heard::Frame(body) = wire.hear(PATIENCE) else { panic!("no answer") };
+            let Heard::Frame(body) = wire.hear(PATIENCE) else { panic!("no response") };
             let (_, answer) = answer::<ProduceResponse>(&body, 9);
             let partition = &answer.responses[0].partition_responses[0];
             assert_eq!((partition.error_code, partition.base_offset), (0, expected), "{codec:?}");
             expected += 1;
         }
     }
-    // The times of such a batch can be searched, too.
+    // Timestamp lookups work on such a batch, too.
     assert_eq!([offset_of(&mut wire, -1, 0), offset_of(&mut wire, -3, 0)], [expected, 0]);
 }
 
@@ -196,7 +196,8 @@ fn who_reads_what_is_long_there_never_waits() {
     for _ in 0..30 {
         assert_eq!(wire.produce(TOPIC, 0, &batch_of(Codec::None, &[7; 100_000])).error_code, 0);
     }
-    // By partition, by request, and by what one answer holds, more is asked for than can come.
+    // `min_bytes` cannot be reached because of the partition's limit, the request's limit or the response
+    // size.
     for (least, partition_most, most) in
         [(1 << 20, 1 << 20, 50 << 20), (i32::MAX, 50 << 20, 1 << 20), (5 << 20, 300_000, 50 << 20)]
     {
@@ -208,7 +209,7 @@ fn who_reads_what_is_long_there_never_waits() {
         assert!(began.elapsed() < PATIENCE / 2, "at least {least} of {partition_most} and {most} bytes");
         assert!(!base_offsets(&answer.responses[0].partitions[0]).is_empty());
     }
-    // Nor where another partition's batch finds no room in the answer.
+    // The fetch does not wait either when another partition's batch does not fit into the response.
     let other = "other";
     wire.create_topic(other, 1);
     assert_eq!(wire.produce(other, 0, &batch_of(Codec::None, &[7; 60_000])).error_code, 0);
@@ -223,7 +224,7 @@ fn who_reads_what_is_long_there_never_waits() {
         answer.responses.iter().flat_map(|it| &it.partitions).map(|it| base_offsets(it).len()).sum::<usize>(),
         1
     );
-    // The end of the log is still waited for.
+    // A fetch at the end of the log still waits.
     let mut request = fetch_request(TOPIC, 0, 29, 1 << 20);
     (request.min_bytes, request.max_wait_ms) = (1 << 20, 500);
     let began = Instant::now();
@@ -247,7 +248,7 @@ fn records_of_internal_topics_are_not_deleted_for_anybody() {
     assert_eq!(delete(&mut wire, "__consumer_offsets"), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     let began = Instant::now();
     while delete(&mut wire, "__consumer_offsets") == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
-        assert!(began.elapsed() < PATIENCE, "the topic of groups is not made");
+        assert!(began.elapsed() < PATIENCE, "__consumer_offsets was not created");
         let request = FindCoordinatorRequest { key: "g".to_owned(), ..Default::default() };
         let _: FindCoordinatorResponse = wire.ask(3, &request);
     }

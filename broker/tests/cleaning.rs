@@ -1,4 +1,5 @@
-//! Old records go and compacted topics stay small, in a real process that is killed meanwhile.
+//! Retention deletes old records and compaction keeps topics small, in a real process that is killed in
+//! between.
 #![allow(clippy::disallowed_methods, reason = "real processes, files, threads and time")]
 
 #[path = "server/process.rs"]
@@ -28,7 +29,7 @@ use process::Server;
 use started::{Folder, Started};
 use wire::Wire;
 
-/// For what happens in the background. Generous: the machine may have other work.
+/// The timeout for background work. Generous, because the host may be busy.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 const SETTINGS: [&str; 10] = [
@@ -91,13 +92,13 @@ fn record(codec: Codec, timestamp: i64, key: Option<&str>, value: Option<&str>) 
 fn eventually(what: &str, is_so: impl Fn() -> bool) {
     let began = Instant::now();
     while !is_so() {
-        assert!(began.elapsed() < PATIENCE, "never: {what}");
+        assert!(began.elapsed() < PATIENCE, "timed out waiting until {what}");
         thread::sleep(Duration::from_millis(20));
     }
 }
 
 fn files(server: &Server, folder: &str, end: &str) -> Vec<(String, u64)> {
-    let entries = fs::read_dir(server.data().join(folder)).expect("the partition's folder");
+    let entries = fs::read_dir(server.data().join(folder)).expect("the partition's directory");
     let file = |entry: fs::DirEntry| {
         let name = entry.file_name().to_string_lossy().into_owned();
         Some((name, entry.metadata().ok()?.len()))
@@ -105,7 +106,7 @@ fn files(server: &Server, folder: &str, end: &str) -> Vec<(String, u64)> {
     entries.filter_map(|entry| file(entry.ok()?)).filter(|(name, _)| name.ends_with(end)).collect()
 }
 
-/// The newest value of each key, as a consumer that reads all finds them; and how many records that took.
+/// Reads the topic from the start. Returns each key's newest value and the number of records read.
 fn read_all(server: &Server, topic: &str) -> (BTreeMap<String, Option<String>>, usize) {
     let mut wire = Wire::connect(server.address());
     let (mut newest, mut count, mut offset) = (BTreeMap::new(), 0, 0);
@@ -118,7 +119,7 @@ fn read_all(server: &Server, topic: &str) -> (BTreeMap<String, Option<String>>, 
         }
         let mut decompressor = Decompressor::new();
         for batch in batches(&bytes) {
-            let batch = batch.expect("whole batches");
+            let batch = batch.expect("complete batches");
             for record in batch.records(&mut decompressor, 1 << 20).expect("records") {
                 let record = record.expect("a record");
                 assert!(batch.offset_of(&record) >= offset || count == 0, "offsets rise");
@@ -146,15 +147,15 @@ fn old_records_go_and_what_is_new_stays() {
     for at in 0..20 {
         wire.produce("fading", 0, &record(Codec::None, old, None, Some(&format!("{at:0300}"))));
     }
-    // Also of a log that nobody has opened since the start.
+    // Retention also applies to a log that has not been opened since the start.
     assert!(server.stop().success());
     server.start_again();
     let start = |server: &Server| {
         let found = Wire::connect(server.address()).fetch("fading", 0, 20, 1000);
         found.log_start_offset
     };
-    eventually("old records go", || files(&server, "fading-0", ".log").len() == 1);
-    eventually("their room is free", || files(&server, "fading-0", ".deleted").is_empty());
+    eventually("old segments are deleted", || files(&server, "fading-0", ".log").len() == 1);
+    eventually("the deleted files are removed", || files(&server, "fading-0", ".deleted").is_empty());
     assert_eq!(start(&server), 20);
     assert_eq!(Wire::connect(server.address()).fetch("fading", 0, 3, 1000).error_code, 1);
     let mut wire = Wire::connect(server.address());
@@ -165,7 +166,7 @@ fn old_records_go_and_what_is_new_stays() {
     thread::sleep(Duration::from_millis(300));
     assert_eq!(start(&server), 20);
     let found = Wire::connect(server.address()).fetch("fading", 0, 20, 1000);
-    assert!(!found.records.unwrap_or_default().is_empty(), "what is new stays");
+    assert!(!found.records.unwrap_or_default().is_empty(), "new records are retained");
 }
 
 #[test]
@@ -198,7 +199,7 @@ fn compacted_topic_stays_small_whenever_the_broker_is_killed() {
         }
     }
     let mut wire = Wire::connect(server.address());
-    // So that the last segment with them is no longer the active one.
+    // Roll the segment, so that these records are no longer in the active one.
     for at in 0..100 {
         let batch = record(Codec::None, now_ms(), Some("filler"), Some(&format!("{at:0300}")));
         assert_eq!(wire.produce("table", 0, &batch).error_code, 0);
@@ -227,7 +228,7 @@ fn overdue_records_are_compacted_however_clean_the_log() {
     const LAG_MS: i64 = 3_600_000;
     let server = Server::start("compaction-lag", &SETTINGS);
     let lag = LAG_MS.to_string();
-    // A share that no log exceeds.
+    // A dirty ratio that no log exceeds.
     let configs = [
         ("cleanup.policy", "compact"),
         ("min.cleanable.dirty.ratio", "1"),
@@ -246,30 +247,30 @@ fn overdue_records_are_compacted_however_clean_the_log() {
         }
     };
     fill("young", now_ms(), 20);
-    // The time counts that a producer says.
+    // The producer's timestamp is what counts.
     fill("timeless", -1, 20);
     let due_ms = now_ms() + 3_000;
     fill("ageing", due_ms - LAG_MS, 20);
-    // The last segment is never compacted, but it ends when its first record is as old as that.
+    // The active segment is never compacted, but it rolls when its first record exceeds the lag.
     fill("rolled", now_ms() - LAG_MS - 1_000, 20);
     fill("rolled", now_ms(), 1);
-    eventually("what was in the last segment is compacted", || read_all(&server, "rolled").1 == 2);
-    eventually("the first dirty record is old", || read_all(&server, "ageing").1 < 20);
-    assert!(now_ms() > due_ms, "not before it is older than that");
+    eventually("the rolled segment is compacted", || read_all(&server, "rolled").1 == 2);
+    eventually("the overdue log is compacted", || read_all(&server, "ageing").1 < 20);
+    assert!(now_ms() > due_ms, "compaction ran before the lag was exceeded");
     assert_eq!(read_all(&server, "young").1, 20);
     assert_eq!(read_all(&server, "timeless").1, 20);
     set(&mut wire, TOPIC, "young", "max.compaction.lag.ms", "1");
-    eventually("a shorter time holds at once", || read_all(&server, "young").1 < 20);
+    eventually("a shorter lag takes effect", || read_all(&server, "young").1 < 20);
 }
 
-/// Over all cores.
+/// Sums a metric over all cores.
 fn sum(broker: &Started, series: &str) -> u64 {
     let (_, body) = broker.metrics();
     let lines = body.lines().filter(|line| line.starts_with(&format!("{series}{{")));
     lines.map(|line| line.rsplit(' ').next().unwrap_or_default().parse::<u64>().expect("a count")).sum()
 }
 
-/// About 600 KB of ten keys, not to be compacted until somebody says so.
+/// Creates a topic with about 600 KB under ten keys, without enabling compaction.
 fn fill_slowly(wire: &mut Wire, topic: &str) {
     create_by(wire, topic, &[("internal.segment.bytes", "100000"), ("min.cleanable.dirty.ratio", "0.01")]);
     for _ in 0..60 {
@@ -297,7 +298,7 @@ fn compaction_keeps_to_its_bytes_a_second_and_to_others_as_soon_as_they_are_set(
     fill_slowly(&mut wire, "paced");
     let began = Instant::now();
     set(&mut wire, TOPIC, "paced", "cleanup.policy", "compact");
-    eventually("it is compacted", || runs(&broker) == 1);
+    eventually("the topic is compacted", || runs(&broker) == 1);
     let took = began.elapsed();
     let read = sum(&broker, "millstream_cleaner_read_bytes_total");
     let moved = read + sum(&broker, "millstream_cleaner_written_bytes_total");
@@ -305,15 +306,15 @@ fn compaction_keeps_to_its_bytes_a_second_and_to_others_as_soon_as_they_are_set(
     let least = Duration::from_secs_f64(moved as f64 / BYTES_PER_SECOND as f64);
     assert!(took >= least.mul_f64(0.95), "{moved} bytes in {took:?}");
     assert!(took < least * 2 + Duration::from_secs(10), "{moved} bytes in {took:?}");
-    // Two weeks' work, until somebody changes his mind.
+    // At this rate compaction would take two weeks, until the rate is changed.
     set(&mut wire, BROKER, "", RATE, "1");
     fill_slowly(&mut wire, "slow");
     set(&mut wire, TOPIC, "slow", "cleanup.policy", "compact");
     thread::sleep(Duration::from_millis(1_500));
     assert_eq!(runs(&broker), 1);
     set(&mut wire, BROKER, "1", RATE, "1e9");
-    eventually("it is compacted at the new pace", || runs(&broker) == 2);
-    // Neither a deletion nor a stop waits for what goes slowly.
+    eventually("the topic is compacted at the new rate", || runs(&broker) == 2);
+    // Neither a topic deletion nor a shutdown waits for a throttled compaction.
     set(&mut wire, BROKER, "1", RATE, "1");
     for topic in ["gone", "left"] {
         fill_slowly(&mut wire, topic);

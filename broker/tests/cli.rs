@@ -1,4 +1,5 @@
-//! The command line against brokers of its own: every command does what its help says, and ends with the code it promises.
+//! The command line against real brokers: every command behaves as its help describes and exits with the
+//! documented code.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "a test of processes needs files")]
 
 use std::fs;
@@ -66,7 +67,7 @@ fn cores_are_shown_with_what_they_get_of_their_cpus() {
     let cores = listing["cores"].as_array().unwrap();
     assert_eq!(cores.iter().map(|core| &core["core"]).collect::<Vec<_>>(), [0, 1]);
     assert!(cores.iter().all(|core| (0.0..=100.0).contains(&core["busy_percent"].as_f64().unwrap())));
-    fails(&run(&["cores", "--pid", &std::process::id().to_string()], b""), 1, "is no broker");
+    fails(&run(&["cores", "--pid", &std::process::id().to_string()], b""), 1, "is not a Millstream broker");
 }
 
 #[test]
@@ -82,17 +83,17 @@ fn a_cluster_of_one_is_whole_and_has_nothing_to_move() {
     assert_eq!((&listing["wrong"], &listing["partitions"], &listing["moving"]), (&empty, &empty, &empty));
     assert_eq!((&listing["brokers"][0]["leads"], &listing["controllers"]["leader"]), (&3.into(), &1.into()));
 
-    assert_eq!(broker.says(&["cluster", "balance"], ""), "The load is spread well: nothing is to move.\n");
+    assert_eq!(broker.says(&["cluster", "balance"], ""), "The cluster is balanced: nothing to move.\n");
     let there = broker.says(&["cluster", "move", "orders:0,2", "--to", "1"], "");
-    assert_eq!(there, "Everything is there already.\n");
+    assert_eq!(there, "The partitions are already on these brokers.\n");
     assert_eq!(broker.says(&["cluster", "balance", "--json"], ""), "{\"version\":1,\"moves\":[]}\n");
-    assert_eq!(broker.says(&["cluster", "move", "--cancel"], ""), "Nothing is under way.\n");
+    assert_eq!(broker.says(&["cluster", "move", "--cancel"], ""), "No reassignments are in progress.\n");
     for (arguments, code, why) in [
         (&["cluster", "move", "orders", "--to", "2"][..], 1, "there is no broker 2"),
         (&["cluster", "move", "orders:7", "--to", "1"], 1, "topic orders has no partition 7"),
         (&["cluster", "move", "payments", "--to", "1"], 1, "there is no topic payments"),
-        (&["cluster", "move", "orders", "--to", "1,1", "--replicas", "2"], 1, "has to lie on 2 brokers"),
-        (&["cluster", "balance", "--without", "1"], 1, "has to lie on 1 broker"),
+        (&["cluster", "move", "orders", "--to", "1,1", "--replicas", "2"], 1, "needs 2 brokers"),
+        (&["cluster", "balance", "--without", "1"], 1, "needs 1 broker"),
         (&["cluster", "balance", "--without", "2"], 1, "there is no broker 2"),
         (&["cluster", "move", "orders"], 2, "--to"),
         (&["cluster", "move", "orders:x", "--to", "1"], 2, "such as orders:0,3"),
@@ -146,7 +147,7 @@ fn settings_of_what_runs_are_shown_and_changed() {
     let set_other = ["config", "set", "topic", "other", "retention.ms=1"];
     fails(&broker.run(&set_other, b""), 1, "there is no topic other");
     fails(&broker.run(&["config", "get", "topic", "other"], b""), 1, "there is no topic other");
-    assert!(asked.elapsed().as_secs() < 20, "told soon, and not when the time to try again is over");
+    assert!(asked.elapsed().as_secs() < 20, "the error must come at once, not after the retry timeout");
     fails(
         &broker.run(&["config", "get", "topic", "orders", "no.such"], b""),
         1,
@@ -161,7 +162,7 @@ fn settings_of_what_runs_are_shown_and_changed() {
         let done = broker.run(&[&["config", "set", "broker", "1"], split].concat(), b"");
         assert!(done.code == 2 && !done.err.contains("geheim"), "{done:?}");
     }
-    fails(&broker.run(&["config", "get", "broker", "orders"], b""), 2, "a broker is named by its id");
+    fails(&broker.run(&["config", "get", "broker", "orders"], b""), 2, "is not a broker ID");
     fails(&broker.run(&["config", "set", "topic", "orders", "retention.ms"], b""), 2, "KEY=VALUE");
 }
 
@@ -191,7 +192,7 @@ fn records_come_out_as_they_went_in() {
     assert_eq!(broker.says(&["consume", "orders", "-e", "-o", "s@0"], "").lines().count(), 5);
     assert_eq!(broker.says(&["consume", "orders", "-o", "e@1"], ""), "");
     let beyond = broker.run(&["consume", "orders", "-e", "-o", "99"], b"");
-    fails(&beyond, 0, "offset 99 is beyond the end; beginning at 5");
+    fails(&beyond, 0, "offset 99 is beyond the end; starting at 5");
 
     let copied = broker.says(&["consume", "orders", "-e", "-J"], "");
     broker.says(&["produce", "copy", "--json"], &copied);
@@ -232,7 +233,7 @@ fn many_records_survive_every_codec_and_a_stop() {
     let mut first = [0; 100];
     reading.stdout.take().unwrap().read_exact(&mut first).unwrap();
     let ended = reading.wait_with_output().unwrap();
-    assert_eq!((ended.status.code(), ended.stderr.as_slice()), (Some(0), &b""[..]), "nobody reads any more");
+    assert_eq!((ended.status.code(), ended.stderr.as_slice()), (Some(0), &b""[..]), "a closed stdout is not an error");
 
     fails(&offline(&["log", "verify"], &broker.folder.data()), 1, "a broker runs on ");
     let folder = broker.stop("TERM");
@@ -256,7 +257,7 @@ fn crash_leaves_nothing_damaged_and_damage_is_found() {
     bytes[70] ^= 1;
     fs::write(&log, bytes).unwrap();
     let verified = offline(&["log", "verify"], &folder.data());
-    fails(&verified, 1, "one place is damaged\n  next: ");
+    fails(&verified, 1, "found corruption in 1 place\n  next: ");
     assert!(
         verified.out.contains("orders-0/00000000000000000000.log at byte 0: the checksum is "),
         "{verified:?}"
@@ -346,11 +347,11 @@ fn what_comes_later_is_sent_and_shown_as_it_comes() {
         write.write_all(said.as_bytes()).unwrap();
         let mut line = String::new();
         read.read_line(&mut line).unwrap();
-        assert_eq!(line, said, "before the input ends");
+        assert_eq!(line, said, "records are delivered before the input ends");
     }
     drop(write);
     let written = writing.wait_with_output().unwrap();
-    // Neither is on a terminal: no summary, no bar.
+    // Neither command is on a terminal, so there is no summary and no progress bar.
     assert_eq!((written.status.code(), written.stderr.as_slice()), (Some(0), &b""[..]));
     reading.kill().unwrap();
     assert!(reading.wait_with_output().unwrap().stderr.is_empty());

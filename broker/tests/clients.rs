@@ -1,5 +1,5 @@
-//! Clients that others wrote, unchanged, against the real binary: librdkafka and the pure Rust rskafka.
-//! What one produces both read back, byte by byte. Once on each reactor.
+//! Unmodified third-party clients against the real binary: librdkafka and the pure Rust rskafka. Both read
+//! back, byte for byte, what either produces. Runs once on each reactor.
 
 #[path = "clients/librdkafka.rs"]
 mod librdkafka;
@@ -25,7 +25,7 @@ fn clients_on_the_portable_reactor() {
 fn clients_on_the_reactor_of_this_machine() {
     let server = Server::start("clients-auto", &["--shards", "2"]);
     if server.said().contains("portable") {
-        println!("skipped: the portable reactor is all there is on this machine, and it has its own test");
+        println!("skipped: this host supports only the portable reactor, which has its own test");
         return;
     }
     check(server);
@@ -33,7 +33,7 @@ fn clients_on_the_reactor_of_this_machine() {
 
 fn check(mut server: Server) {
     let bootstrap = &server.bootstrap();
-    // Side by side, for clients spend most of their time waiting.
+    // Run the checks in parallel, because clients spend most of their time waiting.
     let checks: [fn(&str); 6] = [
         librdkafka::offsets_by_place_and_time,
         librdkafka::large_records_pass,
@@ -53,14 +53,14 @@ fn check(mut server: Server) {
     survives_a_stop(&mut server);
 }
 
-/// An orderly stop keeps everything, and topics too.
+/// A clean shutdown keeps all topics and records.
 fn survives_a_stop(server: &mut Server) {
     let bootstrap = server.bootstrap();
     librdkafka::create(&bootstrap, "stopped", 3, &[]);
     let all = said::varied(3, 50);
     librdkafka::produce(&bootstrap, "stopped", "lz4", &all);
     let status = server.stop();
-    assert!(status.success(), "an asked-for stop is no failure: {status}");
+    assert!(status.success(), "a requested shutdown must exit successfully: {status}");
     server.start_again();
     said::assert_same(&librdkafka::consume(&bootstrap, "stopped", &all), &all);
 }

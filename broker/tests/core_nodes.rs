@@ -1,4 +1,5 @@
-//! Clients that are told of cores send each request to the core of its partition.
+//! With `core_nodes`, clients see each core as a node and send each request to the core that owns its
+//! partition.
 #![allow(clippy::disallowed_methods, reason = "a test of processes needs processes, files, ports and time")]
 
 #[path = "clients/librdkafka.rs"]
@@ -31,7 +32,7 @@ listener = 'SECOND://127.0.0.1:0'
 ";
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Nodes with their ports, and who leads each partition of a topic.
+/// Returns the nodes with their ports, and the leader of each partition of a topic.
 fn metadata(bootstrap: &str, topic: &str) -> (Vec<(i32, u16)>, Vec<i32>) {
     let consumer: BaseConsumer =
         ClientConfig::new().set("bootstrap.servers", bootstrap).create().expect("a consumer");
@@ -60,7 +61,7 @@ fn requests_come_to_the_core_of_their_partition() {
     assert_eq!(nodes, [(70_000, first.port()), (70_001, second.port())]);
     assert!(leaders == [70_000, 70_001, 70_000, 70_001] || leaders == [70_001, 70_000, 70_001, 70_000]);
     let (nodes, leaders) = metadata(&ordinary.to_string(), "t");
-    assert_eq!((nodes, leaders), (vec![(7, ordinary.port())], vec![7; 4]), "others see the broker");
+    assert_eq!((nodes, leaders), (vec![(7, ordinary.port())], vec![7; 4]), "the ordinary listener shows the broker as one node");
 
     let producer: BaseProducer =
         ClientConfig::new().set("bootstrap.servers", &bootstrap).create().expect("a producer");
@@ -68,7 +69,7 @@ fn requests_come_to_the_core_of_their_partition() {
     let before = core_hops(&broker);
     one_by_one(&producer, 100..400);
     let hops = core_hops(&broker) - before;
-    // The clock has some chores of its own.
+    // Periodic tasks cause a few hops of their own.
     assert!(hops < 30, "{hops} messages between cores for 300 requests");
     let consumed = librdkafka::consume(&bootstrap, "t", &vec![Vec::new(); 4]);
     assert_eq!(consumed.iter().map(Vec::len).collect::<Vec<_>>(), [100; 4]);
@@ -81,18 +82,18 @@ fn requests_come_to_the_core_of_their_partition() {
     group.subscribe(&["t"]).expect("a subscription");
     let (began, mut records) = (Instant::now(), 0);
     while records < 400 {
-        // Nothing is also what a poll gives that joins the group.
+        // A poll that joins the group also returns nothing.
         records += i32::from(group.poll(PATIENCE).is_some_and(|record| record.is_ok()));
-        assert!(began.elapsed() < PATIENCE, "{records} records came");
+        assert!(began.elapsed() < PATIENCE, "timed out after {records} records");
     }
 }
 
-/// Each is a request of its own.
+/// Produces each record in its own request.
 fn one_by_one(producer: &BaseProducer, numbers: Range<i32>) {
     for number in numbers {
         let value = number.to_string();
         let record = BaseRecord::<(), str>::to("t").partition(number % 4).payload(&value);
-        producer.send(record).expect("room in the queue");
+        producer.send(record).expect("the producer's queue has space");
         let began = Instant::now();
         while producer.in_flight_count() > 0 {
             producer.poll(Duration::from_millis(1));

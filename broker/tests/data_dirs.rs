@@ -1,5 +1,5 @@
-//! Disks that are added, moved, lost, and found again: every start takes each log from where it lies, and what is not
-//! there is offline.
+//! Data directories that are added, moved, lost and found again. Every start uses each log wherever it is
+//! stored, and missing logs are offline.
 #![allow(clippy::disallowed_methods, reason = "real processes, files and time")]
 
 use std::fs;
@@ -37,22 +37,22 @@ mod wire;
 
 const PARTITIONS: i32 = 4;
 const OFFLINE: i16 = ErrorCode::KAFKA_STORAGE_ERROR.0;
-/// Of a partition that was not there when the broker started.
+/// The error for a partition that was missing when the broker started.
 const AWAY: i16 = ErrorCode::NOT_LEADER_OR_FOLLOWER.0;
-/// Leads a partition that has no leader.
+/// The leader id of a leaderless partition.
 const NOBODY: i32 = -1;
-/// Far more than anything here takes.
+/// Far longer than anything here takes.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A broker whose directories have names: `data` is the first, others lie beside it.
+/// A broker with named data directories: `data` is the first, and the others are its siblings.
 struct Disks(Server);
 
 impl Disks {
-    /// With a topic `t` of four partitions, a record in each.
+    /// Starts a broker with a topic `t` of four partitions, with one record in each.
     fn new(name: &str, dirs: &[&str]) -> Self {
         let mut disks = Self(Server::start(name, &["--shards", "2"]));
         disks.0.kill();
-        fs::remove_dir_all(disks.0.data()).expect("our own folder");
+        fs::remove_dir_all(disks.0.data()).expect("the test's directory");
         disks.start(dirs);
         disks.wire().create_topic("t", PARTITIONS);
         disks.write("t");
@@ -75,13 +75,13 @@ impl Disks {
         self.0.start_again();
     }
 
-    /// The reason.
+    /// Starts the broker, expects it to refuse, and returns the reason.
     fn refused(&mut self, dirs: &[&str]) -> String {
         self.name(dirs, &[]);
         self.0.refused().lines().last().unwrap_or_default().to_owned()
     }
 
-    /// As a crash, or in order.
+    /// Shuts the broker down cleanly, or kills it.
     fn stop(&mut self, is_clean: bool) {
         if is_clean { assert!(self.0.stop().success()) } else { self.0.kill() }
     }
@@ -90,7 +90,7 @@ impl Disks {
         Wire::connect(self.0.address())
     }
 
-    /// One more record for each partition.
+    /// Produces one more record to each partition.
     fn write(&self, topic: &str) {
         let mut wire = self.wire();
         for index in 0..PARTITIONS {
@@ -109,7 +109,8 @@ impl Disks {
         (0..PARTITIONS).map(count).collect()
     }
 
-    /// In which epoch each partition has a leader. Where it has none, clients are told so as Kafka tells them.
+    /// Each partition's leader epoch, or `None` if it has no leader. Checks that leaderless partitions are
+    /// reported as Kafka reports them.
     fn led(&self, topic: &str) -> Vec<Option<i32>> {
         let name = topic.to_owned();
         let named = MetadataRequestTopic { name: Some(name.clone()), ..Default::default() };
@@ -142,13 +143,13 @@ impl Disks {
     }
 
     fn rename(&self, from: &str, to: &str) {
-        fs::rename(self.path(from), self.path(to)).expect("our own folders");
+        fs::rename(self.path(from), self.path(to)).expect("the test's directories");
     }
 }
 
 fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a new folder");
-    for entry in fs::read_dir(from).expect("a folder") {
+    fs::create_dir_all(to).expect("a new directory");
+    for entry in fs::read_dir(from).expect("a directory") {
         let entry = entry.expect("an entry");
         let target = to.join(entry.file_name());
         if entry.path().is_dir() {
@@ -170,7 +171,7 @@ fn the_order_of_directories_and_new_ones_among_them_change_nothing() {
         assert_eq!(disks.read("t"), [Ok(count); 4], "{dirs:?}");
         disks.write("t");
     }
-    // Each new partition goes where the fewest lie.
+    // Each new partition goes to the directory with the fewest partitions.
     for topic in ["one", "two", "three"] {
         disks.wire().create_topic(topic, 1);
         disks.wire().produce(topic, 0, &batch_of(Codec::None, b"x"));
@@ -186,7 +187,8 @@ fn the_order_of_directories_and_new_ones_among_them_change_nothing() {
 fn a_folder_is_found_in_whatever_directory_it_was_moved_to() {
     let mut disks = Disks::new("disks-moved", &["a", "b"]);
     for (count, (from, to)) in (1..).zip([("a", "b"), ("b", "a"), ("a", "b"), ("b", "a")]) {
-        // Two moves after crashes, when some records may lie in a commit log alone, and two after clean stops.
+        // Two moves after crashes, when some records may be only in a commit log, and two after clean
+        // shutdowns.
         disks.stop(count > 2);
         for index in (0..PARTITIONS).filter(|&index| disks.has(from, index)).collect::<Vec<_>>() {
             disks.rename(&format!("{from}/t-{index}"), &format!("{to}/t-{index}"));
@@ -196,7 +198,7 @@ fn a_folder_is_found_in_whatever_directory_it_was_moved_to() {
         disks.write("t");
         assert!((0..PARTITIONS).all(|index| disks.has(to, index) && !disks.has(from, index)));
     }
-    // The whole directory under another name, and one name for the other.
+    // Swap the names of the two directories.
     disks.stop(true);
     disks.rename("a", "c");
     disks.rename("b", "a");
@@ -216,13 +218,13 @@ fn an_empty_mount_point_is_refused_and_stays_empty() {
         assert!(why.contains(disks.path("b").to_str().expect("a name in UTF-8")), "{why}");
         assert!(!disks.path("b").join("meta.properties").exists());
     }
-    // The one with the metadata.
+    // Now the directory with the metadata log is missing.
     disks.rename("a", "kept-a");
-    fs::remove_dir_all(disks.path("b")).expect("our own folder");
+    fs::remove_dir_all(disks.path("b")).expect("the test's directory");
     disks.rename("kept", "b");
     let why = disks.refused(&["a", "b"]);
     assert!(why.contains("no metadata log") && why.contains("metadata.log.dir"), "{why}");
-    fs::remove_dir_all(disks.path("a")).expect("our own folder");
+    fs::remove_dir_all(disks.path("a")).expect("the test's directory");
     disks.rename("kept-a", "a");
     disks.start(&["a", "b"]);
     assert_eq!(disks.read("t"), [Ok(1); 4]);
@@ -235,7 +237,7 @@ fn what_lies_in_a_missing_directory_is_offline_until_it_is_back() {
     assert_eq!(in_a.iter().filter(|is_in| **is_in).count(), 2);
     let expected = |count| in_a.iter().map(move |&is_in| if is_in { Ok(count) } else { Err(AWAY) });
     disks.stop(false);
-    // Not only at the first start without it.
+    // The partitions stay offline at later starts, too.
     let led = |epoch| in_a.iter().map(move |&is_in| if is_in { Some(0) } else { epoch });
     for _ in 0..2 {
         disks.start(&["a"]);
@@ -252,9 +254,9 @@ fn what_lies_in_a_missing_directory_is_offline_until_it_is_back() {
         disks.stop(true);
     }
     assert!(disks.refused(&["a", "c"]).contains("--directory-id"), "c may be its mount point");
-    // A file in its place is no directory: the others are served.
+    // With a file in the directory's place, the other directories are still served.
     disks.rename("b", "kept");
-    fs::write(disks.path("b"), "").expect("our own folder");
+    fs::write(disks.path("b"), "").expect("the test's file");
     disks.start(&["a", "b"]);
     assert!(disks.read("t").into_iter().eq(expected(1)));
     assert!(disks.0.said().contains("ERROR"));
@@ -292,7 +294,7 @@ fn a_topic_deleted_while_a_directory_was_away_leaves_nothing_to_a_new_one() {
 fn a_lost_disk_can_be_begun_anew() {
     let mut disks = Disks::new("disks-anew", &["a", "b"]);
     disks.stop(true);
-    fs::remove_dir_all(disks.path("b")).expect("our own folder");
+    fs::remove_dir_all(disks.path("b")).expect("the test's directory");
     let why = disks.refused(&["a", "b"]);
     let command = why.split("millstream format ").nth(1).expect("the command to run");
     let formatted = Command::new(env!("CARGO_BIN_EXE_millstream"))
@@ -318,12 +320,12 @@ fn copies_and_directories_without_a_name_are_told_apart() {
     let index = (0..PARTITIONS).find(|&index| disks.has("b", index)).expect("b has some");
     copy(&disks.path(&format!("b/t-{index}")), &disks.path(&format!("a/t-{index}")));
     let why = disks.refused(&["a", "b"]);
-    assert!(why.contains(&format!("partition t-{index} lies in two data directories")), "{why}");
-    fs::remove_dir_all(disks.path(&format!("a/t-{index}"))).expect("our own folder");
+    assert!(why.contains(&format!("partition t-{index} is stored in two data directories")), "{why}");
+    fs::remove_dir_all(disks.path(&format!("a/t-{index}"))).expect("the test's directory");
     for dir in ["a", "b"] {
         fs::remove_file(disks.path(dir).join("meta.properties")).expect("it was there");
         disks.start(&["a", "b"]);
-        assert_eq!(disks.read("t"), [Ok(1); 4], "{dir} has lost its name, and nothing else");
+        assert_eq!(disks.read("t"), [Ok(1); 4], "{dir} has lost only its meta.properties");
         disks.stop(true);
     }
 }
@@ -332,7 +334,7 @@ fn copies_and_directories_without_a_name_are_told_apart() {
 fn the_metadata_log_can_have_a_directory_of_its_own() {
     let mut disks = Disks::new("disks-metadata", &["a", "b"]);
     disks.stop(true);
-    fs::create_dir(disks.path("m")).expect("a new folder");
+    fs::create_dir(disks.path("m")).expect("a new directory");
     disks.rename("a/__cluster_metadata-0", "m/__cluster_metadata-0");
     assert!(disks.refused(&["a", "b"]).contains("no metadata log"));
     let setting = format!("metadata.log.dir={}", disks.path("m").display());
@@ -342,14 +344,14 @@ fn the_metadata_log_can_have_a_directory_of_its_own() {
         assert_eq!(disks.read("t"), [Ok(1); 4]);
         disks.stop(is_clean);
     }
-    fs::create_dir(disks.path("b/__cluster_metadata-0")).expect("a new folder");
+    fs::create_dir(disks.path("b/__cluster_metadata-0")).expect("a new directory");
     assert!(disks.0.refused().contains("both hold a metadata log"));
-    // The folder itself is the empty mount point.
-    fs::remove_dir(disks.path("b/__cluster_metadata-0")).expect("our own folder");
+    // The metadata log's own directory is the empty mount point.
+    fs::remove_dir(disks.path("b/__cluster_metadata-0")).expect("the test's directory");
     disks.rename("m/__cluster_metadata-0", "kept");
-    fs::create_dir(disks.path("m/__cluster_metadata-0")).expect("a new folder");
+    fs::create_dir(disks.path("m/__cluster_metadata-0")).expect("a new directory");
     assert!(disks.0.refused().contains("is empty, though"));
-    fs::remove_dir_all(disks.path("m/__cluster_metadata-0")).expect("our own folder");
+    fs::remove_dir_all(disks.path("m/__cluster_metadata-0")).expect("the test's directory");
     disks.rename("kept", "m/__cluster_metadata-0");
     disks.0.start_again();
     assert_eq!(disks.read("t"), [Ok(1); 4]);
@@ -368,7 +370,7 @@ fn a_new_topic_adopts_no_folder_that_lies_there() {
     assert_eq!(disks.read("new"), [Ok(0); 4]);
     disks.write("new");
     assert_eq!(disks.read("new"), [Ok(1); 4]);
-    let names = fs::read_dir(disks.path("a")).expect("a folder").map(|entry| entry.expect("one").file_name());
+    let names = fs::read_dir(disks.path("a")).expect("a directory").map(|entry| entry.expect("one").file_name());
     let strays = names.filter(|name| name.to_string_lossy().ends_with("-stray")).count();
     assert_eq!(strays, 2, "nothing is lost");
 }
@@ -403,7 +405,7 @@ fn no_topic_can_have_the_name_of_files_that_lie_beside_it() {
     for is_clean in [false, true] {
         disks.write("millstream-commit");
         disks.stop(is_clean);
-        // As a partition of Apache Kafka's may.
+        // A partition directory from Apache Kafka may have such a name.
         let _ = fs::create_dir(disks.path("a/millstream-commit-0-7"));
         disks.start(&["a"]);
     }
@@ -427,9 +429,9 @@ fn records_that_cannot_be_read_are_told_of() {
 fn each_directory_says_what_lies_in_it() {
     let mut disks = Disks::new("disks-described", &["a", "b"]);
     disks.wire().create_topic("empty", 1);
-    fs::write(disks.path("c"), "").expect("our own folder");
+    fs::write(disks.path("c"), "").expect("the test's file");
     disks.stop(true);
-    // Of opened logs, of closed ones, and after a crash.
+    // Covers open logs, closed logs and the state after a crash.
     for is_clean in [true, false, true] {
         disks.start(&["a", "b", "c"]);
         for version in 1..=5 {
@@ -469,7 +471,7 @@ fn a_directory_that_fails_takes_only_its_own_partitions_with_it() {
     disks.0.start_again();
     assert_eq!(offline_partitions(&http), 0);
     let in_a: Vec<bool> = (0..PARTITIONS).map(|index| disks.has("a", index)).collect();
-    // Nothing can be made there any more.
+    // Nothing can be created in the directory any more.
     disks.rename("b", "gone");
     disks.wire().create_topic("new", PARTITIONS);
     let mut wire = disks.wire();
@@ -501,9 +503,9 @@ fn a_directory_that_fails_takes_only_its_own_partitions_with_it() {
     assert_eq!(disks.read("t"), [Ok(2); 4]);
 }
 
-/// Of all cores, as the metrics tell.
+/// The offline partitions metric, summed over all cores.
 fn offline_partitions(http: &str) -> u64 {
-    // It opens after the listeners.
+    // The HTTP port opens after the listeners.
     let began = Instant::now();
     let mut stream = loop {
         match TcpStream::connect(http) {
@@ -512,27 +514,27 @@ fn offline_partitions(http: &str) -> u64 {
         }
         thread::sleep(Duration::from_millis(5));
     };
-    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("a request is taken");
+    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("the request is sent");
     let mut metrics = String::new();
-    stream.read_to_string(&mut metrics).expect("an answer");
+    stream.read_to_string(&mut metrics).expect("a response");
     let counts = metrics.lines().filter(|line| line.starts_with("millstream_offline_partitions{"));
     counts.map(|line| line.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0)).sum()
 }
 
-/// Has the command line ask the broker; what it says.
+/// Runs a CLI command against the broker and returns its standard output.
 fn run(disks: &Disks, arguments: &[&str], input: &str) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
     command.args(arguments).args(["-b", &disks.0.address().to_string()]);
     let mut running = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the binary runs");
-    let mut stdin = running.stdin.take().expect("it is piped");
-    stdin.write_all(input.as_bytes()).expect("it reads");
+    let mut stdin = running.stdin.take().expect("stdin is piped");
+    stdin.write_all(input.as_bytes()).expect("the command reads its input");
     drop(stdin);
-    let done = running.wait_with_output().expect("it ends");
+    let done = running.wait_with_output().expect("the command exits");
     assert!(done.status.success(), "{arguments:?}: {:?}", done.status);
     String::from_utf8(done.stdout).expect("text")
 }
 
-/// What a client hears of a group: who finds its coordinator, and who commits an offset there.
+/// Returns the error codes of FindCoordinator and OffsetCommit for a group.
 fn use_group(disks: &Disks, group: &str, committed_offset: i64) -> (i16, i16) {
     let mut wire = disks.wire();
     let key = group.to_owned();
@@ -558,7 +560,7 @@ fn use_group(disks: &Disks, group: &str, committed_offset: i64) -> (i16, i16) {
 fn groups_on_a_directory_that_fails_are_back_with_it() {
     let mut disks = Disks::new("disks-groups", &["a", "b"]);
     let began = Instant::now();
-    // The first one has the topic made.
+    // The first group triggers the creation of `__consumer_offsets`.
     while use_group(&disks, "first", 0) != (0, 0) {
         assert!(began.elapsed() < PATIENCE, "no coordinator");
     }

@@ -1,5 +1,5 @@
-//! Records are read, changed and written in transactions together with the offsets of what was read, while the broker is killed with
-//! SIGKILL again and again. In the end the output holds each record once, in order, up to where the group has committed.
+//! A transactional consume-transform-produce loop runs while the broker is repeatedly killed with SIGKILL.
+//! Afterwards the output must hold each record once, in order, up to the group's committed offset.
 //!
 //! KILL_NINE_ROUNDS and KILL_NINE_SEED repeat or prolong a run.
 #![allow(clippy::disallowed_methods, reason = "real processes, threads and time")]
@@ -38,15 +38,15 @@ use wire::Wire;
 const INPUT: &str = "input";
 const OUTPUT: &str = "output";
 const GROUP: &str = "transform";
-/// Each has a worker of its own.
+/// Each partition has its own worker.
 const PARTITIONS: i32 = 3;
 const RECORDS: i64 = 40_000;
 const ROUNDS: u64 = 50;
-/// Records that one transaction takes along, at most.
+/// The maximum number of records in one transaction.
 const BATCH: u64 = 20;
 
 const PATIENCE: Duration = Duration::from_secs(20);
-/// A broker that lets nobody commit for so long has failed.
+/// The test fails if no transaction commits for this long.
 const COMMIT_PATIENCE: Duration = Duration::from_secs(60);
 
 #[test]
@@ -78,11 +78,12 @@ fn what_is_transformed_in_transactions_is_there_once_whatever_is_killed() {
     }
     until_committed(&mut server, &committed);
     stopping.store(true, Ordering::Relaxed);
-    workers.into_iter().for_each(|worker| worker.join().expect("a worker that goes on whatever happens"));
+    workers.into_iter().for_each(|worker| worker.join().expect("workers do not panic"));
     check(&server.bootstrap(), committed.load(Ordering::Relaxed));
 }
 
-/// A client whose answer was lost repeats its commit, and may meet the end of the transaction.
+/// A client whose response was lost repeats its offset commit, which may race with the end of the
+/// transaction.
 #[test]
 fn offsets_that_come_late_never_stay_pending() {
     const ROUNDS: i64 = 400;
@@ -128,13 +129,13 @@ fn offsets_that_come_late_never_stay_pending() {
             EndTxnRequest { transactional_id: id.clone(), producer_id, producer_epoch, committed: true };
         let ended: EndTxnResponse = ending.ask(4, &request);
         assert_eq!(ended.error_code, 0);
-        let repeated: Vec<i16> = repeated.join().expect("an answer each");
+        let repeated: Vec<i16> = repeated.join().expect("every repeated commit gets a response");
         let stable = until_settled(|| stable_offset(&mut ending));
-        assert_eq!(stable, offset, "the repeated ones were answered with {repeated:?}");
+        assert_eq!(stable, offset, "the repeated commits returned {repeated:?}");
     }
 }
 
-/// Asks again while what was decided is still being written.
+/// Retries a request until it succeeds. It can fail while an earlier decision is still being written.
 fn until_settled<T>(mut ask: impl FnMut() -> (i16, T)) -> T {
     let began = Instant::now();
     loop {
@@ -167,7 +168,7 @@ fn commit_offsets(wire: &mut Wire, commit: &TxnOffsetCommitRequest) -> i16 {
     answer.topics[0].partitions[0].error_code
 }
 
-/// Error and offset, for one who wants no offset that a transaction may still change.
+/// Returns the error code and offset of an OffsetFetch with `require_stable`.
 fn stable_offset(wire: &mut Wire) -> (i16, i64) {
     let topic = OffsetFetchRequestTopic { name: INPUT.to_owned(), partition_indexes: vec![0] };
     let request = OffsetFetchRequest {
@@ -190,7 +191,7 @@ fn until_committed(server: &mut Server, committed: &AtomicU64) {
     }
 }
 
-/// Each partition gets the numbers from 0 on.
+/// Fills each input partition with the numbers from 0 on.
 fn fill(bootstrap: &str) {
     let producer: ThreadedProducer<DefaultProducerContext> =
         config(bootstrap).set("enable.idempotence", "true").create().expect("a producer");
@@ -198,10 +199,10 @@ fn fill(bootstrap: &str) {
         let text = number.to_string();
         for partition in 0..PARTITIONS {
             let record: BaseRecord<'_, (), str> = BaseRecord::to(INPUT).partition(partition).payload(&text);
-            producer.send(record).map_err(|(error, _)| error).expect("room in the queue");
+            producer.send(record).map_err(|(error, _)| error).expect("the producer's queue has space");
         }
     }
-    producer.flush(PATIENCE).expect("all of it is acknowledged");
+    producer.flush(PATIENCE).expect("all records are acknowledged");
 }
 
 fn config(bootstrap: &str) -> ClientConfig {
@@ -224,17 +225,17 @@ struct Worker {
 }
 
 impl Worker {
-    /// After any error it begins anew, as a process would that was started again.
+    /// Restarts after any error, like a restarted process.
     fn run(mut self, stopping: &AtomicBool) {
         while !stopping.load(Ordering::Relaxed) {
             if let Err(error) = self.work(stopping) {
-                println!("worker {} begins anew: {error}", self.partition);
+                println!("worker {} restarts: {error}", self.partition);
             }
         }
     }
 
     fn work(&mut self, stopping: &AtomicBool) -> KafkaResult<()> {
-        // Those who were killed are not waited for: their transaction is aborted when the next one introduces itself.
+        // There is no wait for a failed predecessor: InitProducerId aborts its transaction.
         let producer: ThreadedProducer<DefaultProducerContext> = config(&self.bootstrap)
             .set("transactional.id", format!("{GROUP}-{}", self.partition))
             .set("linger.ms", "0")
@@ -248,12 +249,12 @@ impl Worker {
             let next = self.transform(&consumer, &producer)?;
             if self.random.one_in(10) {
                 producer.abort_transaction(PATIENCE)?;
-                // What was read is to be read again.
+                // Rewind, so that the aborted input is read again.
                 let from = next_offset(&consumer, self.partition)?;
                 consumer.seek(INPUT, self.partition, Offset::Offset(from), PATIENCE)?;
                 continue;
             }
-            let group = consumer.group_metadata().expect("it is in a group");
+            let group = consumer.group_metadata().expect("the consumer has a group");
             let offsets = at(INPUT, self.partition, Offset::Offset(next));
             producer.send_offsets_to_transaction(&offsets, &group, PATIENCE)?;
             producer.commit_transaction(PATIENCE)?;
@@ -262,7 +263,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Writes what follows in the input; where to go on reading.
+    /// Transforms the next input records. Returns the next input offset.
     fn transform(
         &mut self,
         consumer: &BaseConsumer,
@@ -297,7 +298,7 @@ fn at(topic: &str, partition: i32, offset: Offset) -> TopicPartitionList {
     list
 }
 
-/// Where the group goes on.
+/// The group's committed offset, or 0.
 fn next_offset(consumer: &BaseConsumer, partition: i32) -> KafkaResult<i64> {
     let committed = consumer.committed_offsets(at(INPUT, partition, Offset::Invalid), PATIENCE)?;
     match committed.elements()[0].offset() {
@@ -328,7 +329,7 @@ fn check(bootstrap: &str, transactions: u64) {
         records += next;
     }
     println!("{transactions} transactions committed, {records} records");
-    assert!(transactions > 50, "the workers hardly worked: {transactions}");
+    assert!(transactions > 50, "too few transactions were committed: {transactions}");
 }
 
 fn from_environment(name: &str) -> Option<u64> {

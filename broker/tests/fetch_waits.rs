@@ -1,5 +1,5 @@
-//! Consumers that wait for partitions of several cores: they get what comes and nothing else, and cores are told
-//! no more than they need.
+//! Fetches that wait on partitions of several cores return exactly the new records, with no unnecessary
+//! messages between cores.
 #![allow(clippy::disallowed_methods, reason = "a test of processes needs processes, files, ports and time")]
 
 #[path = "start/started.rs"]
@@ -20,7 +20,7 @@ use protocol::records::compression::Codec;
 use started::{Folder, Started};
 use wire::{Heard, Wire, answer, batch_of, fetch_request, frame};
 
-/// Neighbouring partitions live on different cores. Connections stay on theirs.
+/// Adjacent partitions are on different cores. Connections are never moved between cores.
 const TWO_CORES: &str = "
 listeners = 'PLAINTEXT://127.0.0.1:0'
 listener.security.protocol.map = 'PLAINTEXT:PLAINTEXT,FIRST:PLAINTEXT,SECOND:PLAINTEXT'
@@ -35,7 +35,7 @@ const VERSION: i16 = 12;
 const PATIENCE: Duration = Duration::from_secs(20);
 const WAIT: Duration = Duration::from_secs(10);
 
-/// Asks for both partitions again and again, on core 1.
+/// Fetches both partitions repeatedly, connected to core 1.
 struct Consumer {
     wire: Wire,
     offsets: [i64; 2],
@@ -51,15 +51,15 @@ impl Consumer {
         self.wire.send(&frame(VERSION, 1, &request)).expect("sent");
     }
 
-    /// What comes of both, in the order of their numbers.
+    /// Receives the response for both partitions, ordered by partition index.
     fn hear(&mut self) -> Vec<PartitionData> {
         let began = Instant::now();
-        let Heard::Frame(body) = self.wire.hear(PATIENCE) else { panic!("no answer") };
-        assert!(began.elapsed() < WAIT / 2, "answered when its time was over, not when there was something");
+        let Heard::Frame(body) = self.wire.hear(PATIENCE) else { panic!("no response") };
+        assert!(began.elapsed() < WAIT / 2, "the fetch completed at its max wait, not when records arrived");
         let (_, answer) = answer::<FetchResponse>(&body, VERSION);
         let mut partitions = answer.responses.into_iter().next().expect("one topic").partitions;
         partitions.sort_by_key(|partition| partition.partition_index);
-        assert_eq!(partitions.len(), 2, "without a session all is told of");
+        assert_eq!(partitions.len(), 2, "a sessionless response lists every partition");
         for (partition, offset) in partitions.iter().zip(&mut self.offsets) {
             *offset += count(partition);
         }
@@ -85,7 +85,7 @@ fn core_hops(broker: &Started) -> u64 {
     sum(broker, "millstream_core_hops_total{")
 }
 
-/// Over all cores.
+/// Sums a metric over all cores.
 fn sum(broker: &Started, series: &str) -> u64 {
     let (_, body) = broker.metrics();
     let lines = body.lines().filter(|line| line.starts_with(series));
@@ -99,7 +99,7 @@ fn a_waiting_consumer_gets_each_record_once_from_whichever_core() {
     let (_broker, mut producer, mut consumer) = start(&folder);
     let mut written = [0; 2];
     for round in 0..ROUNDS {
-        // In runs of one, two and three.
+        // Produce to the same partition in runs of one, two and three.
         let index = [0, 1, 0, 0, 1, 1, 0, 0, 0, 1, 1, 1][round as usize % 12];
         consumer.ask();
         if round % 2 == 0 {
@@ -132,7 +132,7 @@ fn a_fetch_is_answered_with_what_was_there_on_every_core() {
     }
 }
 
-/// Which the client set because it has no more memory.
+/// A client sets the limit because its memory is limited.
 #[test]
 fn only_one_batch_is_larger_than_its_partitions_limit() {
     let folder = Folder::new("fetch-limit");
@@ -166,8 +166,8 @@ fn who_waits_on_two_cores_costs_the_silent_one_nothing() {
         (0..ROUNDS).for_each(|_| round(index));
         core_hops(&broker) - before
     };
-    // One of the two lives on the consumer's core and not on the producer's, the other the other way round: a
-    // hop a round for producing, and a hop a round for fetching.
+    // One partition is on the consumer's core and the other on the producer's. So each round costs one hop,
+    // either for producing or for fetching.
     let (first, second) = (hops(0, &mut round), hops(1, &mut round));
     for hops in [first, second] {
         assert!((ROUNDS..=ROUNDS + 4).contains(&hops), "{first} and {second} hops in {ROUNDS} rounds each");
@@ -183,7 +183,7 @@ fn what_was_found_before_a_deletion_is_not_given_after_it() {
         consumer.ask();
         assert_eq!(producer.produce(TOPIC, other, &batch_of(Codec::None, b"x")).error_code, 0);
         assert_eq!(count(&consumer.hear()[other as usize]), 1);
-        // The other part of that fetch may still wait, and find this.
+        // The other core's part of that fetch may still be waiting, and read this record.
         let produced = producer.produce(TOPIC, deleted, &batch_of(Codec::None, b"x"));
         let partition = DeleteRecordsPartition { partition_index: deleted, offset: produced.base_offset + 1 };
         let topic = DeleteRecordsTopic { name: TOPIC.to_owned(), partitions: vec![partition] };
@@ -204,7 +204,7 @@ fn nobody_waits_for_a_client_that_is_gone() {
     let until = |count| {
         let began = Instant::now();
         while sum(&broker, "millstream_fetches_waiting{") != count {
-            assert!(began.elapsed() < WAIT / 2, "not {count} parts wait, and they would for {WAIT:?}");
+            assert!(began.elapsed() < WAIT / 2, "the number of waiting fetch parts did not become {count} (max wait {WAIT:?})");
             thread::sleep(Duration::from_millis(10));
         }
     };
@@ -214,7 +214,8 @@ fn nobody_waits_for_a_client_that_is_gone() {
     until(0);
 }
 
-/// After a start nothing is in memory: all of it comes from the disk, and of more partitions than are read at the same time.
+/// After a restart nothing is cached, so all records come from disk, and from more partitions than are read
+/// concurrently.
 #[test]
 fn old_records_of_many_partitions_come_with_one_fetch() {
     const PARTITIONS: i32 = 80;
@@ -261,7 +262,7 @@ fn a_fetch_of_one_ready_partition_visits_no_more_among_10_000_than_among_10() {
         }
         let mut fetch = |request: &mut FetchRequest| {
             consumer.wire.send(&frame(VERSION, 1, &*request)).expect("sent");
-            // The first one opens every log.
+            // The first fetch opens every log.
             let Heard::Frame(body) = consumer.wire.hear(6 * PATIENCE) else { panic!("no response") };
             let (_, response) = answer::<FetchResponse>(&body, VERSION);
             (request.session_id, request.session_epoch) = (response.session_id, request.session_epoch + 1);

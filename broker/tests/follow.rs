@@ -1,4 +1,4 @@
-//! A connection goes to the core that it works for, and nothing on it is lost or changes its order.
+//! A connection migrates to the core that owns its partitions, without losing or reordering requests.
 #![allow(clippy::disallowed_methods, reason = "a test of processes needs processes, files, ports and time")]
 
 #[path = "start/started.rs"]
@@ -13,7 +13,7 @@ use protocol::records::compression::Codec;
 use started::{Folder, Started};
 use wire::{Wire, batch_of, fetch_request, frame, produce_request};
 
-/// Neighbouring partitions live on different cores.
+/// Adjacent partitions are on different cores.
 const TWO_CORES: &str = "
 listeners = 'PLAINTEXT://127.0.0.1:0'
 listener.security.protocol.map = 'PLAINTEXT:PLAINTEXT,OWN:PLAINTEXT'
@@ -33,7 +33,7 @@ fn start(folder: &Folder, listener: usize) -> (Started, Wire) {
     (broker, producer)
 }
 
-/// Over all cores.
+/// Sums a metric over all cores.
 fn sum(broker: &Started, series: &str) -> u64 {
     let (_, body) = broker.metrics();
     let lines = body.lines().filter(|line| line.starts_with(series));
@@ -48,7 +48,7 @@ fn moves(broker: &Started) -> u64 {
     sum(broker, "millstream_connections_moved_total{")
 }
 
-/// One after the other, each answered in turn.
+/// Produces `times` records, waiting for each response.
 fn produce(producer: &mut Wire, index: i32, next: &mut i64, times: usize) {
     for _ in 0..times {
         let answer = producer.produce(TOPIC, index, &batch_of(Codec::None, b"x"));
@@ -78,14 +78,14 @@ fn a_producer_that_waits_for_each_answer_is_served_by_the_core_of_its_partition(
     producer.finish();
     let began = Instant::now();
     while broker.connections() != [0, 0] {
-        assert!(began.elapsed() < PATIENCE, "the end of a connection that moved is not noticed");
+        assert!(began.elapsed() < PATIENCE, "the close of a migrated connection was not noticed");
     }
 }
 
-/// The first version that names topics by id, as followers do.
+/// The first version that identifies topics by id, as followers do.
 const FETCH_VERSION: i16 = 13;
 
-/// What a broker with a replica of one partition begins its session with.
+/// The request with which a follower of one partition opens its fetch session.
 fn first_fetch(wire: &mut Wire, index: i32) -> FetchRequest {
     let all: MetadataResponse = wire.ask(12, &MetadataRequest { topics: None, ..MetadataRequest::default() });
     let mut request = FetchRequest { replica_id: 7, session_epoch: 0, ..fetch_request("", index, 0, 1000) };
@@ -98,7 +98,7 @@ fn fetch_in_session(wire: &mut Wire, request: &mut FetchRequest, times: usize) {
         let answer: FetchResponse = wire.ask(FETCH_VERSION, request);
         assert!(answer.error_code == 0 && answer.session_id != 0);
         (request.session_id, request.session_epoch) = (answer.session_id, request.session_epoch + 1);
-        // Cores fall asleep.
+        // Let the cores go to sleep.
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -127,13 +127,13 @@ fn a_client_that_leaves_while_its_connection_is_to_move_is_not_waited_for() {
     let (broker, mut first) = start(&folder, 0);
     let mut request = FetchRequest { replica_id: -1, ..first_fetch(&mut first, 0) };
     fetch_in_session(&mut first, &mut request, 1);
-    // It comes to the other core, and its fourth fetch takes it to the session's.
+    // The second connection goes to the other core, and its fourth fetch migrates it to the session's core.
     let mut second = Wire::connect(broker.listening()[0]);
     fetch_in_session(&mut second, &mut request, 3);
     let patient = FetchRequest { max_wait_ms: i32::MAX, min_bytes: 1, ..request };
     second.send(&frame(FETCH_VERSION, 1, &patient)).expect("sent");
     second.finish();
-    assert!(matches!(second.hear(PATIENCE), wire::Heard::Frame(_)), "it still waits");
+    assert!(matches!(second.hear(PATIENCE), wire::Heard::Frame(_)), "the fetch is still waiting after the client closed");
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn a_connection_to_a_cores_own_listener_stays_there() {
         produce(&mut producer, index, &mut 0, 40);
     }
     assert_eq!((moves(&broker), broker.connections()), (0, vec![0, 1]));
-    assert!(core_hops(&broker) >= 40, "one of the partitions is the other core's");
+    assert!(core_hops(&broker) >= 40, "one of the partitions is owned by the other core");
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn requests_in_a_row_and_at_once_keep_their_order_wherever_the_connection_is() {
     for run in 0..RUNS {
         let index = run % 2;
         produce(&mut producer, index as i32, &mut next[index], 1 + run % 20);
-        // Then some that do not wait for each other, while the connection may be about to leave.
+        // Then pipeline some requests, while the connection may be about to migrate.
         let burst = 1 + run % 5;
         let batch = batch_of(Codec::None, b"x");
         let frames: Vec<u8> = (0..burst)
@@ -171,7 +171,7 @@ fn requests_in_a_row_and_at_once_keep_their_order_wherever_the_connection_is() {
 }
 
 fn hear_base_offset(producer: &mut Wire) -> i64 {
-    let wire::Heard::Frame(body) = producer.hear(PATIENCE) else { panic!("no answer") };
+    let wire::Heard::Frame(body) = producer.hear(PATIENCE) else { panic!("no response") };
     let (_, answer) = wire::answer::<protocol::messages::ProduceResponse>(&body, VERSION);
     let partition = &answer.responses[0].partition_responses[0];
     assert_eq!(partition.error_code, 0);

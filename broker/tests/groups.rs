@@ -1,4 +1,5 @@
-//! Groups in the real process: what is left of them when their topics go, how many one request may name, and the one without a name.
+//! Groups in the real process: deletion of their topics, the limit on groups per request, and the empty group
+//! id.
 #![allow(clippy::disallowed_methods, reason = "a test of processes needs processes, files, ports and time")]
 
 #[path = "start/started.rs"]
@@ -23,11 +24,11 @@ fn start(folder: &Folder) -> (Started, Wire) {
     let mut wire = Wire::connect(broker.listening()[0]);
     let request = FindCoordinatorRequest { key: "g".to_owned(), ..Default::default() };
     let found: FindCoordinatorResponse = wire.ask(3, &request);
-    assert_eq!(found.error_code, 0, "the answer comes when the topic of groups is there");
+    assert_eq!(found.error_code, 0, "FindCoordinator responds once __consumer_offsets exists");
     (broker, wire)
 }
 
-/// Over all cores.
+/// Sums a metric over all cores.
 fn sum(broker: &Started, series: &str) -> u64 {
     let (_, body) = broker.metrics();
     let lines = body.lines().filter(|line| line.starts_with(&format!("{series}{{")));
@@ -64,7 +65,7 @@ fn a_topic_that_goes_takes_its_offsets_along_and_leaves_nobody_waiting() {
     assert_eq!(answer.responses[0].error_code, 0);
     let began = Instant::now();
     while sum(&broker, "millstream_group_offsets") > 0 {
-        assert!(began.elapsed() < PATIENCE, "the offset is kept");
+        assert!(began.elapsed() < PATIENCE, "the offset was not deleted");
         thread::sleep(Duration::from_millis(20));
     }
     assert_eq!(sum(&broker, "millstream_group_requests_parked"), 0);
@@ -105,7 +106,7 @@ fn a_group_with_more_offsets_than_go_at_once_is_deleted_whole_and_for_good() {
         assert_eq!(sum(broker, "millstream_groups"), 0);
     };
     nothing_is_left(&broker);
-    // Killed.
+    // Dropping the broker kills it.
     drop(broker);
     let (broker, mut wire) = start(&folder);
     let answer: DeleteGroupsResponse = wire.ask(2, &request);

@@ -1,7 +1,7 @@
-//! Clients that mean harm, or are broken. Whatever they send: the broker lives, its memory stays within a
-//! budget, every request is answered or its connection closed, and other clients do not notice.
+//! Malicious or broken clients. Whatever they send, the broker survives, its memory stays within a budget,
+//! every request gets a response or its connection is closed, and other clients are unaffected.
 //!
-//! One broker per test and one test at a time: memory and waiting times are measured.
+//! Each test has its own broker, and tests run one at a time, because memory and latency are measured.
 #![allow(clippy::disallowed_methods, reason = "real processes, sockets, threads and time")]
 
 #[path = "hostile/bodies.rs"]
@@ -33,23 +33,23 @@ use process::Server;
 
 const MIB: u64 = 1 << 20;
 
-/// What the broker holds in any case, plus what a few ordinary clients need.
+/// The broker's baseline memory, plus what a few ordinary clients need.
 const QUIET_BYTES_MAX: u64 = 160 * MIB;
 
-/// The longest that a well-behaved client's produce and fetch may take together. Generous: tests run on busy
-/// machines.
+/// The longest that a well-behaved client's produce and fetch may take together. Generous, because the host
+/// may be busy.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Runs an attack on a broker of its own while a healthy client works. `peak_bytes_max` bounds the broker's
-/// memory meanwhile.
+/// Runs an attack on a fresh broker while a healthy client works. `peak_bytes_max` bounds the broker's memory
+/// during the attack.
 fn under_attack(name: &str, peak_bytes_max: u64, attack: impl FnOnce(&mut Server)) {
     under_attack_with(name, &[], peak_bytes_max, attack);
 }
 
-/// As `under_attack`, with settings.
+/// Like `under_attack`, with broker settings.
 fn under_attack_with(name: &str, settings: &[&str], peak_bytes_max: u64, attack: impl FnOnce(&mut Server)) {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    // A test that failed says so itself; the next one may run.
+    // Ignore poisoning: a failed test reports its own failure.
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let mut server = Server::start(&format!("hostile-{name}"), &[&["--shards", "2"], settings].concat());
     let healthy = Healthy::start(server.address());
@@ -68,7 +68,7 @@ fn under_attack_with(name: &str, settings: &[&str], peak_bytes_max: u64, attack:
     );
     assert!(peak <= peak_bytes_max, "{name}: {} MiB, {} MiB allowed", peak / MIB, peak_bytes_max / MIB);
     let status = server.stop();
-    assert!(status.success(), "{name}: an orderly stop afterwards: {status}");
+    assert!(status.success(), "{name}: the shutdown after the attack failed: {status}");
 }
 
 #[test]
@@ -103,7 +103,8 @@ fn topics_do_not_appear_without_limit() {
 
 #[test]
 fn idle_connections_cost_little() {
-    // They all come at once: with Kafka's 50 the kernel turns most away, and they come again a second later.
+    // The connections arrive at once. With Kafka's default backlog of 50, the kernel drops most and they
+    // retry a second later.
     let backlog = ["--set", "socket.listen.backlog.size=4096"];
     under_attack_with("idle", &backlog, QUIET_BYTES_MAX + crowds::IDLE_BYTES_MAX, crowds::idle);
 }

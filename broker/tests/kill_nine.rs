@@ -1,8 +1,8 @@
-//! The broker is killed with SIGKILL, again and again, under producers at full speed that go on as if
-//! nothing had happened. In the end every acknowledged record is there, once, in order.
+//! The broker is repeatedly killed with SIGKILL while producers run at full speed. Afterwards every
+//! acknowledged record must be there, once and in order.
 //!
-//! KILL_NINE_ROUNDS and KILL_NINE_SEED repeat or prolong a run. The seed decides when, not what the
-//! kernel and the disk then do.
+//! KILL_NINE_ROUNDS and KILL_NINE_SEED repeat or prolong a run. The seed determines when kills happen, not
+//! what the kernel and the disk then do.
 #![allow(clippy::disallowed_methods, reason = "real processes, threads and time")]
 
 #[path = "kill_nine/ledger.rs"]
@@ -39,11 +39,11 @@ const PARTITIONS: i32 = 8;
 const CODECS: [&str; 4] = ["none", "lz4", "zstd", "snappy"];
 const ROUNDS: u64 = 20;
 
-/// From the start of the process to the first acknowledgement that any producer hears: of most restarts, and of
-/// each. Generous: the build is not an optimised one, and this machine may have other work.
+/// Limits on the time from process start to the first acknowledgement: for the median restart, and for each.
+/// Generous, because the build is not optimized and the host may be busy.
 const RESTART_MEDIAN_MAX: Duration = Duration::from_secs(5);
 const RESTART_MAX: Duration = Duration::from_secs(20);
-/// A broker that acknowledges nothing for so long has failed.
+/// The test fails if nothing is acknowledged for this long.
 const ACK_PATIENCE: Duration = Duration::from_secs(30);
 const FLUSH_PATIENCE: Duration = Duration::from_secs(60);
 const FETCH_BYTES: i32 = 8 << 20;
@@ -58,7 +58,7 @@ fn acknowledged_records_survive_kills_on_the_portable_reactor() {
 fn acknowledged_records_survive_kills_on_the_reactor_of_this_machine() {
     let server = Server::start("kill-nine-auto", &["--shards", "2"]);
     if server.said().contains("portable") {
-        println!("skipped: the portable reactor is all there is on this machine, and it has its own test");
+        println!("skipped: this host supports only the portable reactor, which has its own test");
         return;
     }
     acknowledged_records_survive_kills(server, Duration::ZERO);
@@ -69,7 +69,7 @@ fn acknowledged_records_survive_kills_while_their_logs_move_between_disks() {
     let settings = ["--shards", "2", "--set", "log.segment.bytes=1048576"];
     let mut server = Server::start("kill-nine-moving", &settings);
     server.kill();
-    std::fs::remove_dir_all(server.data()).expect("our own folder");
+    std::fs::remove_dir_all(server.data()).expect("the test's directory");
     let disks = ["a", "b"].map(|name| server.data().with_file_name(name));
     let dirs = format!("log.dirs={},{}", disks[0].display(), disks[1].display());
     server.set_arguments(&[&settings[..], &["--set", &dirs]].concat());
@@ -79,7 +79,8 @@ fn acknowledged_records_survive_kills_while_their_logs_move_between_disks() {
         let stopping = stopping.clone();
         thread::spawn(move || keep_moving(address, &disks, &stopping))
     };
-    // Little enough that many moves end between two kills. It is read while logs move, too.
+    // Produce slowly enough that many moves complete between two kills. The final check also reads while logs
+    // move.
     acknowledged_records_survive_kills(server, Duration::from_millis(2));
     stopping.store(true, Ordering::Relaxed);
     let moved = moving.join().expect("the moving thread");
@@ -87,7 +88,7 @@ fn acknowledged_records_survive_kills_while_their_logs_move_between_disks() {
     assert!(moved > PARTITIONS as usize, "logs hardly moved: {moved}");
 }
 
-/// Has logs moved to and fro; how often one was found elsewhere.
+/// Moves logs back and forth between the directories. Returns how many completed moves it observed.
 fn keep_moving(address: SocketAddr, disks: &[PathBuf; 2], stopping: &AtomicBool) -> usize {
     let mut random = Random::new(seed_of_now());
     let (mut moved, mut lay_in) = (0, vec![None; PARTITIONS as usize]);
@@ -98,7 +99,7 @@ fn keep_moving(address: SocketAddr, disks: &[PathBuf; 2], stopping: &AtomicBool)
         let topic = AlterReplicaLogDirTopic { name: TOPIC.to_owned(), partitions: vec![index] };
         let dir = AlterReplicaLogDir { path: disk.display().to_string(), topics: vec![topic] };
         let request = AlterReplicaLogDirsRequest { dirs: vec![dir] };
-        // It is killed now and then.
+        // The broker may be down.
         if let Ok(mut wire) = Wire::try_connect(address) {
             let _ = wire.try_ask::<_, AlterReplicaLogDirsResponse>(2, &request);
         }
@@ -113,10 +114,10 @@ fn keep_moving(address: SocketAddr, disks: &[PathBuf; 2], stopping: &AtomicBool)
     moved
 }
 
-/// Each producer rests after each record.
+/// Each producer waits for `pause` after each record.
 fn acknowledged_records_survive_kills(mut server: Server, rest: Duration) {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    // A test that failed says so itself; the other may run.
+    // Ignore poisoning: a failed test reports its own failure.
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let rounds = from_environment("KILL_NINE_ROUNDS").unwrap_or(ROUNDS);
     let seed = from_environment("KILL_NINE_SEED").unwrap_or_else(seed_of_now);
@@ -162,15 +163,15 @@ fn acknowledged_records_survive_kills(mut server: Server, rest: Duration) {
     );
 }
 
-/// Lets it work, kills it, starts it again; how long it then took until something was acknowledged.
+/// Lets the broker work, kills it and restarts it. Returns the time until the next acknowledgement.
 fn round(server: &mut Server, acked: &AtomicU64, random: &mut Random) -> Duration {
     thread::sleep(random.duration_ms(50, 800));
     server.assert_alive();
     server.kill();
-    // What was acknowledged before is heard meanwhile.
+    // Let the producers receive earlier acknowledgements.
     thread::sleep(random.duration_ms(50, 200));
     if random.one_in(4) {
-        // In the middle of a recovery, or of the start.
+        // Kill it again during startup or recovery.
         server.spawn();
         thread::sleep(random.duration_ms(0, 150));
         server.kill();
@@ -227,7 +228,7 @@ impl Producing {
             ledger.sent(index);
             producer.poll(self.rest);
         }
-        producer.flush(FLUSH_PATIENCE).expect("everything sent is answered in the end");
+        producer.flush(FLUSH_PATIENCE).expect("every record gets a delivery report");
         let fatal = producer.client().fatal_error();
         assert!(fatal.is_none(), "producer {} gave up: {fatal:?}", self.number);
         producer.client().context().take()
@@ -256,7 +257,7 @@ fn finished(producers: Vec<JoinHandle<Ledger>>) -> Vec<Ledger> {
     producers.into_iter().map(|producer| producer.join().expect("a producer that finished")).collect()
 }
 
-/// Reads everything and compares it with what the producers were told. How many records there are.
+/// Reads everything and compares it with the producers' acknowledgements. Returns the number of records.
 fn check(server: &Server, ledgers: &[Ledger]) -> u64 {
     let mut wire = Wire::connect(server.address());
     let mut decompressor = Decompressor::new();
@@ -271,11 +272,11 @@ fn check(server: &Server, ledgers: &[Ledger]) -> u64 {
                 break;
             }
             for batch in batches(&answer.records.expect("there is more")) {
-                let batch = batch.expect("a batch that reads");
-                batch.verify_crc().expect("a batch as it was sent");
+                let batch = batch.expect("a valid batch");
+                batch.verify_crc().expect("the batch has a valid CRC");
                 assert_eq!(batch.base_offset(), next_offset, "offsets of {TOPIC}-{index} have no gaps");
                 next_offset = batch.next_offset();
-                for record in batch.records(&mut decompressor, usize::MAX).expect("records that unpack") {
+                for record in batch.records(&mut decompressor, usize::MAX).expect("the records decompress") {
                     let payload = Payload::read(record.expect("a record that reads").value.expect("a value"));
                     assert_eq!(payload.index, index, "in the partition it was sent to");
                     let ledger = &ledgers[payload.producer as usize];

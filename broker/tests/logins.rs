@@ -1,4 +1,5 @@
-//! Listeners that ask who comes: clients that others wrote get in by each mechanism, and whoever does not keep to the order is out.
+//! SASL listeners: third-party clients authenticate with each mechanism, and clients that violate the
+//! protocol's order are disconnected.
 #![allow(clippy::disallowed_methods, reason = "real processes, sockets and time")]
 
 use std::io::{Read, Write};
@@ -31,7 +32,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 const USERS: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
                      required user_carol=\"c\" user_dave=\"d\";";
 
-/// A broker with a listener that asks and one that does not.
+/// A broker with one SASL listener and one plaintext listener.
 struct Guarded {
     server: Server,
     address: SocketAddr,
@@ -56,7 +57,7 @@ impl Guarded {
         assert_eq!(done.code, 0, "{done:?}");
     }
 
-    /// A connection that has agreed on PLAIN.
+    /// A connection that has completed the handshake for PLAIN.
     fn greeted(&self) -> Wire {
         let mut wire = Wire::connect(self.address);
         let answer = shake_hands(&mut wire, 1, "PLAIN");
@@ -97,9 +98,9 @@ fn clients_log_in_by_each_mechanism() {
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", &address).set("security.protocol", "sasl_plaintext");
         config.set("sasl.mechanism", "PLAIN").set("sasl.username", "carol").set("sasl.password", password);
-        config.create().expect("librdkafka takes these settings")
+        config.create().expect("librdkafka accepts these settings")
     };
-    let brokers = client("c").fetch_metadata(None, PATIENCE).expect("carol is in").brokers().len();
+    let brokers = client("c").fetch_metadata(None, PATIENCE).expect("carol authenticates").brokers().len();
     assert_eq!(brokers, 1);
     assert!(client("x").fetch_metadata(None, Duration::from_secs(2)).is_err());
 
@@ -119,7 +120,7 @@ fn clients_log_in_by_each_mechanism() {
 fn whoever_does_not_keep_to_the_order_is_out() {
     let broker = Guarded::start("logins-order", &[]);
     let mut eager = Wire::connect(broker.address);
-    assert!(!is_served(&mut eager), "nothing before the handshake");
+    assert!(!is_served(&mut eager), "no request is served before the handshake");
 
     let mut wire = Wire::connect(broker.address);
     let versions: ApiVersionsResponse = wire.ask(0, &ApiVersionsRequest::default());
@@ -128,7 +129,7 @@ fn whoever_does_not_keep_to_the_order_is_out() {
     assert_eq!((answer.error_code, answer.mechanisms.len()), (33, 3));
     assert!(is_closed(&mut wire));
 
-    assert!(!is_served(&mut broker.greeted()), "nothing before the login");
+    assert!(!is_served(&mut broker.greeted()), "no request is served before authentication");
     let mut wire = broker.greeted();
     let began = Instant::now();
     let refused = say(&mut wire, "carol", "x");
@@ -142,7 +143,7 @@ fn whoever_does_not_keep_to_the_order_is_out() {
     assert!(is_served(&mut wire));
     let mut plain = Wire::connect(broker.server.address());
     assert_eq!(shake_hands(&mut plain, 1, "PLAIN").error_code, 34);
-    assert!(is_served(&mut plain), "a listener that does not ask goes on");
+    assert!(is_served(&mut plain), "a listener without SASL keeps the connection");
 }
 
 #[test]
@@ -150,17 +151,17 @@ fn old_clients_say_it_without_requests() {
     let broker = Guarded::start("logins-old", &["sasl.server.max.receive.size=1000"]);
     let mut wire = Wire::connect(broker.address);
     assert_eq!(shake_hands(&mut wire, 0, "PLAIN").error_code, 0);
-    wire.send_frame(b"\0carol\0c").expect("it listens");
+    wire.send_frame(b"\0carol\0c").expect("the connection is open");
     assert!(matches!(wire.hear(PATIENCE), Heard::Frame(answer) if answer.is_empty()));
     assert!(is_served(&mut wire));
 
     let mut wire = Wire::connect(broker.address);
     shake_hands(&mut wire, 0, "PLAIN");
-    wire.send_frame(b"\0carol\0x").expect("it listens");
+    wire.send_frame(b"\0carol\0x").expect("the connection is open");
     assert!(is_closed(&mut wire));
     let mut wire = broker.greeted();
-    wire.send(&1001_i32.to_be_bytes()).expect("it listens");
-    assert!(is_closed(&mut wire), "no message of a login is so large");
+    wire.send(&1001_i32.to_be_bytes()).expect("the connection is open");
+    assert!(is_closed(&mut wire), "an oversized SASL message closes the connection");
 }
 
 #[test]
@@ -172,17 +173,17 @@ fn a_login_ends_and_can_be_renewed() {
     thread::sleep(Duration::from_millis(1500));
     assert_eq!(shake_hands(&mut wire, 1, "PLAIN").error_code, 0);
     assert_eq!(say(&mut wire, "carol", "c").error_code, 0);
-    assert_eq!(shake_hands(&mut wire, 1, "PLAIN").error_code, 34, "not so soon again");
+    assert_eq!(shake_hands(&mut wire, 1, "PLAIN").error_code, 34, "re-authentication is not allowed again so soon");
     assert!(is_served(&mut wire));
     thread::sleep(Duration::from_millis(2000));
-    assert!(is_served(&mut wire) && !is_served(&mut idle), "it was renewed, and the other was not");
+    assert!(is_served(&mut wire) && !is_served(&mut idle), "only the re-authenticated session is still served");
     assert_eq!(shake_hands(&mut wire, 1, "PLAIN").error_code, 0);
     let refused = say(&mut wire, "dave", "d");
     let message = "Cannot change principals during re-authentication from User.carol: User.dave";
     assert_eq!((refused.error_code, refused.error_message.as_deref()), (58, Some(message)));
     let mut wire = broker.logged_in("carol", "c");
     assert_eq!(shake_hands(&mut wire, 1, "SCRAM-SHA-256").error_code, 0);
-    assert!(!is_served(&mut wire), "another mechanism is no renewal");
+    assert!(!is_served(&mut wire), "re-authentication must use the same mechanism");
 }
 
 #[test]
@@ -195,7 +196,7 @@ fn a_delegation_token_lets_in_until_it_ends() {
     assert_eq!((token.error_code, token.principal_name.as_str(), token.hmac.len()), (0, "carol", 64));
     let mut plain = Wire::connect(broker.server.address());
     let refused: CreateDelegationTokenResponse = plain.ask(3, &request);
-    assert_eq!(refused.error_code, 64, "nobody knows who that is");
+    assert_eq!(refused.error_code, 64, "an unauthenticated client cannot create tokens");
 
     let properties = broker.server.data().with_file_name("token.properties");
     let password = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, &token.hmac);
@@ -221,7 +222,7 @@ fn a_delegation_token_lets_in_until_it_ends() {
     let all = DescribeDelegationTokenRequest { owners: None };
     let mut dave = broker.logged_in("dave", "d");
     let seen: DescribeDelegationTokenResponse = dave.ask(3, &all);
-    assert_eq!((seen.tokens.len(), &seen.tokens[0].hmac), (1, &token.hmac), "he may renew it");
+    assert_eq!((seen.tokens.len(), &seen.tokens[0].hmac), (1, &token.hmac), "a renewer can see the token");
     let expire = ExpireDelegationTokenRequest { hmac: token.hmac.clone(), expiry_time_period_ms: -1 };
     let gone: ExpireDelegationTokenResponse = dave.ask(2, &expire);
     assert_eq!(gone.error_code, 0);
@@ -280,7 +281,7 @@ fn tokens_of_others_need_a_right() {
     };
     assert_eq!((seen(&mut carol), seen(&mut dave)), (1, 0));
     let bootstrap = broker.server.bootstrap();
-    // First the one that he has asked for himself, then all of hers.
+    // Dave first sees the token that he requested himself, then all of Carol's.
     for (operation, tokens) in [("create-tokens", 1), ("describe-tokens", 3)] {
         let words = ["acl", "add", "--allow-principal", "User:dave", "--operation", operation];
         let done = run(&[&words[..], &["--user-principal", "User:carol", "-b", &bootstrap]].concat(), b"");
@@ -295,7 +296,7 @@ fn a_login_that_never_ends_is_ended() {
     let (mut wire, began) = (Wire::connect(broker.address), Instant::now());
     wire.send(&100_000_i32.to_be_bytes()).unwrap();
     while wire.send(&[0]).is_ok() && !matches!(wire.hear(Duration::from_millis(200)), Heard::Closed) {
-        assert!(began.elapsed() < PATIENCE, "a byte now and then keeps it open");
+        assert!(began.elapsed() < PATIENCE, "a trickle of bytes kept an unauthenticated connection open");
     }
 }
 
@@ -364,8 +365,8 @@ fn tokens_of_an_identity_provider_count_from_the_start_and_only_with_its_keys() 
         let auth_bytes = format!("n,,\x01auth=Bearer {token}\x01\x01").into();
         let _: SaslAuthenticateResponse = wire.ask(2, &SaslAuthenticateRequest { auth_bytes });
         assert!(!is_served(&mut wire));
-        // It is of 1970, which is looked at once its signature fits.
-        assert_eq!(broker.server.said().contains("it has expired"), has_keys);
+        // The token expired in 1970, which is checked only after its signature is verified.
+        assert_eq!(broker.server.said().contains("the token has expired"), has_keys);
     }
 }
 
@@ -388,7 +389,7 @@ fn keys_that_the_identity_provider_withdraws_stop_counting() {
         "sasl.oauthbearer.jwks.endpoint.refresh.ms=1",
         "sasl.oauthbearer.expected.issuer=https://issuer.example",
         "sasl.oauthbearer.expected.audience=kafka",
-        // The token is of 1970.
+        // The token expired in 1970.
         "sasl.oauthbearer.clock.skew.seconds=2147483647",
     ];
     let broker = Guarded::start("logins-withdrawn", &settings);
@@ -402,7 +403,7 @@ fn keys_that_the_identity_provider_withdraws_stop_counting() {
     };
     assert!(is_accepted());
     std::fs::write(&file, r#"{"keys":[]}"#).unwrap();
-    wait_for("the token to be refused", || !is_accepted());
+    wait_for("the token to be rejected", || !is_accepted());
 }
 
 #[test]
@@ -440,7 +441,7 @@ fn refused_logins_are_all_counted_and_logged_once_per_cause() {
     let counted = metrics.lines().find(|line| line.starts_with("millstream_logins_refused"));
     assert!(counted.is_some_and(|line| line.ends_with(" 8")), "{counted:?}");
     let log = broker.server.said();
-    for cause in ["wrong password for carol", "no such user", "mechanism GSSAPI", "request before login"] {
+    for cause in ["wrong password for carol", "no such user", "mechanism GSSAPI", "request before authentication"] {
         assert_eq!(log.matches(cause).count(), 1, "{cause}: {log}");
     }
     assert!(!log.contains("geheim"), "{log}");

@@ -1,6 +1,6 @@
-//! The metadata log as a start finds it and leaves it.
+//! How a start reads the metadata log, and what it writes to it.
 #![allow(clippy::disallowed_methods, reason = "real processes and files")]
-#![allow(clippy::unwrap_used, reason = "a test says what it expects by what it unwraps")]
+#![allow(clippy::unwrap_used, reason = "unwrap states a test's expectations")]
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -37,7 +37,7 @@ fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/metadata/fixtures").join(name)
 }
 
-/// All files with their content, but for the lock.
+/// All files with their contents, except the lock file.
 fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
@@ -50,7 +50,7 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-/// Epochs of the log's batches, each with whether it began with a control batch.
+/// The epochs of the log's batches, each with whether it starts with a control batch.
 fn epochs(server: &Server) -> Vec<(i32, bool)> {
     let log = fs::read(server.data().join(FOLDER).join("00000000000000000000.log")).unwrap();
     let mut epochs: Vec<(i32, bool)> = Vec::new();
@@ -74,10 +74,11 @@ fn values(server: &Server) -> Vec<Vec<u8>> {
     values
 }
 
-/// In order, and not before it has come up: until then a signal just ends it.
+/// Shuts down cleanly. Waits for startup to finish first, because until then a signal just terminates the
+/// process.
 fn stop(server: &mut Server) {
     let began = Instant::now();
-    while server.said().rfind("listening") < server.said().rfind("leads the metadata log") {
+    while server.said().rfind("listening") < server.said().rfind("became leader of the metadata log") {
         assert!(began.elapsed() < PATIENCE, "{}", server.said());
         thread::sleep(Duration::from_millis(5));
     }
@@ -112,7 +113,7 @@ fn topics_that_only_a_snapshot_tells_of_are_served() {
     }
     server.start_again();
     server.kill();
-    // Kafka's election after ours: nothing but its newest snapshot is left.
+    // As after an election by Kafka that follows ours: only its newest snapshot is left.
     server.start_again();
     assert_serves_orders(&server);
 }
@@ -144,7 +145,7 @@ fn append(server: &Server, records: &[MetadataRecord]) {
     fs::write(&log, [fs::read(&log).unwrap(), batch].concat()).unwrap();
 }
 
-/// Versions that knew no epochs wrote in the first one, also behind later ones of Apache Kafka.
+/// Earlier versions without epochs wrote in the first epoch, even after later epochs of Apache Kafka.
 #[test]
 fn what_an_earlier_version_wrote_behind_a_snapshot_counts() {
     let mut server = Server::on_data("metadata-first-epoch", &fixture("snapshots"), MODEST);
@@ -220,7 +221,7 @@ fn a_directory_that_was_formatted_begins_with_what_it_was_told() {
     assert!(records.contains(&level_record("metadata.version", 21)), "{records:?}");
     let is_alice = |record: &MetadataRecord| matches!(record, MetadataRecord::UserScramCredential(it) if it.name == "alice");
     assert!(records.iter().any(is_alice), "{records:?}");
-    // Frame, kind and version: what Kafka 3.9 writes, and can read.
+    // Frame version, record type and record version must be those that Kafka 3.9 writes and reads.
     let heads: Vec<&[u8]> = values.iter().map(|value| &value[..3]).collect();
     assert!(heads.contains(&&[1, 0, 3][..]) && !heads.contains(&&[1, 0, 4][..]), "{heads:?}");
     assert!(heads.contains(&&[1, 3, 1][..]) && !heads.contains(&&[1, 3, 2][..]), "{heads:?}");
@@ -244,7 +245,7 @@ fn data_of_a_newer_kafka_are_refused_and_left_as_they_are() {
     assert_eq!(after, before);
 }
 
-/// Where each segment of the metadata log begins, and each snapshot ends.
+/// The base offsets of the metadata log's segments, and the end offsets of its snapshots.
 fn segments_and_snapshots(server: &Server) -> (Vec<i64>, Vec<i64>) {
     let (mut segments, mut snapshots) = (Vec::new(), Vec::new());
     for entry in fs::read_dir(server.data().join(FOLDER)).unwrap().map(Result::unwrap) {
@@ -275,7 +276,7 @@ fn history_stays_short_and_what_it_adds_up_to_survives_a_kill() {
     wire.create_topic("kept", 3);
     let began = Instant::now();
     let mut number = 0;
-    // Until the log has lost its head, twice over a kill.
+    // Twice: write until the log's oldest segments are deleted, then kill the broker.
     for _ in 0..2 {
         let (before, _) = segments_and_snapshots(&server);
         while segments_and_snapshots(&server).0[0] <= *before.last().unwrap() {

@@ -1,4 +1,5 @@
-//! Logs move between data directories while they are written and read, and a start ends what a kill interrupted.
+//! Logs move between data directories while they are written and read, and a restart completes a move that a
+//! kill interrupted.
 #![allow(clippy::disallowed_methods, reason = "real processes, files and time")]
 
 use std::fs;
@@ -27,7 +28,7 @@ mod process;
 #[path = "server/wire.rs"]
 mod wire;
 
-/// A move of little takes far less.
+/// Moving a small log takes far less.
 const PATIENCE: Duration = Duration::from_secs(30);
 const SEGMENT_BYTES: usize = 1 << 20;
 const COPY: &str = "t-0.0123456789abcdef0123456789abcdef-future";
@@ -39,7 +40,7 @@ impl Disks {
     fn new(name: &str) -> Self {
         let mut server = Server::start(name, &["--shards", "2"]);
         server.kill();
-        fs::remove_dir_all(server.data()).expect("our own folder");
+        fs::remove_dir_all(server.data()).expect("the test's directory");
         let mut disks = Self(server);
         let dirs = format!("log.dirs={},{}", disks.path("a").display(), disks.path("b").display());
         let segment = format!("log.segment.bytes={SEGMENT_BYTES}");
@@ -77,7 +78,7 @@ impl Disks {
         self.until_in(dir);
     }
 
-    /// Waits until it is there, and nothing is left elsewhere.
+    /// Waits until the log is in `dir` and nothing is left of it elsewhere.
     fn until_in(&self, dir: &str) {
         let began = Instant::now();
         let is_there = || {
@@ -90,7 +91,7 @@ impl Disks {
         }
     }
 
-    /// Offsets of all batches from the log's start on, which is this.
+    /// Returns the offsets of all batches, and checks that the log start offset is `start`.
     fn read(&self, start: i64) -> Vec<i64> {
         let (mut wire, mut offsets, mut next) = (self.wire(), Vec::new(), start);
         loop {
@@ -101,7 +102,7 @@ impl Disks {
                 return offsets;
             }
             for batch in batches(&records) {
-                let batch = batch.expect("whole batches");
+                let batch = batch.expect("complete batches");
                 offsets.push(batch.base_offset());
                 next = batch.next_offset();
             }
@@ -125,7 +126,7 @@ fn a_log_moves_to_and_fro_while_it_is_written_and_read() {
             let (mut wire, mut next) = (disks.wire(), 20);
             while !is_over.load(Ordering::Relaxed) {
                 let answer = wire.produce("t", 0, &batch_of(Codec::None, &[7; 3000]));
-                assert_eq!((answer.error_code, answer.base_offset), (0, next), "no gap, nothing doubled");
+                assert_eq!((answer.error_code, answer.base_offset), (0, next), "no gaps and no duplicates");
                 next += 1;
             }
             next
@@ -136,7 +137,7 @@ fn a_log_moves_to_and_fro_while_it_is_written_and_read() {
                 let fetched = wire.fetch("t", 0, next, 100_000);
                 assert_eq!(fetched.error_code, 0, "at {next}");
                 for batch in batches(&fetched.records.unwrap_or_default()) {
-                    let batch = batch.expect("whole batches");
+                    let batch = batch.expect("complete batches");
                     assert_eq!(batch.base_offset(), next);
                     next = batch.next_offset();
                 }
@@ -177,7 +178,7 @@ fn groups_go_on_while_their_log_moves() {
     };
     let began = Instant::now();
     while commit(0) != 0 {
-        // The first one has the topic made.
+        // The first FindCoordinator triggers the creation of `__consumer_offsets`.
         let request = FindCoordinatorRequest { key: group.clone(), ..Default::default() };
         let _: FindCoordinatorResponse = disks.wire().ask(3, &request);
         assert!(began.elapsed() < PATIENCE, "no coordinator");
@@ -187,12 +188,12 @@ fn groups_go_on_while_their_log_moves() {
     let name = format!("__consumer_offsets-{index}");
     let mut offset = 0;
     for _ in 0..6 {
-        let lies_in = folders().iter().position(|names| names.contains(&name)).expect("it was written to");
+        let lies_in = folders().iter().position(|names| names.contains(&name)).expect("the partition's directory exists");
         assert_eq!(disks.ask(&disks.path(["b", "a"][lies_in]), "__consumer_offsets", index), 0);
         while !folders()[1 - lies_in].contains(&name) {
             offset += 1;
             assert_eq!(commit(offset), 0, "at {offset}: {}", disks.0.said());
-            assert!(began.elapsed() < PATIENCE, "it does not move: {}", disks.0.said());
+            assert!(began.elapsed() < PATIENCE, "the log did not move: {}", disks.0.said());
         }
     }
     let request = OffsetFetchRequest {
@@ -227,14 +228,14 @@ fn a_start_ends_a_move_whatever_was_done_of_it() {
             if old_is_there {
                 copy_folder(&log, &disks.path("a/t-0"));
             }
-            fs::rename(&log, &copy).expect("our own folder");
+            fs::rename(&log, &copy).expect("the test's directory");
             disks.0.start_again();
-            assert!(disks.read(3).into_iter().eq(3..30), "the old folder is there: {old_is_there}");
+            assert!(disks.read(3).into_iter().eq(3..30), "the old directory exists: {old_is_there}");
             disks.until_in("b");
         }
-        // The copy had just begun: it begins anew.
+        // A copy that had only just started is restarted.
         stop(&mut disks);
-        fs::create_dir(disks.path("a").join(COPY)).expect("a new folder");
+        fs::create_dir(disks.path("a").join(COPY)).expect("a new directory");
         fs::copy(log.join("partition.metadata"), disks.path("a").join(COPY).join("partition.metadata"))
             .expect("a copy");
         disks.0.start_again();
@@ -254,7 +255,7 @@ fn a_log_stays_where_it_is_if_there_is_no_room_elsewhere() {
         println!("skipped: no file system can be mounted here");
         return;
     }
-    fs::remove_dir_all(server.data()).expect("our own folder");
+    fs::remove_dir_all(server.data()).expect("the test's directory");
     drop(server);
     let path =
         |name: &str| format!("{}/moves-small-{}/{name}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
@@ -268,7 +269,7 @@ fn a_log_stays_where_it_is_if_there_is_no_room_elsewhere() {
         assert_eq!(disks.ask(Path::new(&path("data")), "t", 0), 0);
         let began = Instant::now();
         while disks.0.said().matches("cannot be moved").count() == told {
-            assert!(began.elapsed() < PATIENCE, "it is not given up");
+            assert!(began.elapsed() < PATIENCE, "the move was not abandoned");
             disks.write(1, 10);
         }
     }
@@ -277,8 +278,8 @@ fn a_log_stays_where_it_is_if_there_is_no_room_elsewhere() {
 }
 
 fn copy_folder(from: &Path, to: &Path) {
-    fs::create_dir(to).expect("a new folder");
-    for entry in fs::read_dir(from).expect("a folder") {
+    fs::create_dir(to).expect("a new directory");
+    for entry in fs::read_dir(from).expect("a directory") {
         let entry = entry.expect("one");
         fs::copy(entry.path(), to.join(entry.file_name())).expect("a copy");
     }
@@ -289,14 +290,14 @@ fn a_folder_that_is_not_its_own_keeps_no_log_away() {
     let disks = Disks::new("moves-stray");
     disks.write(3, 100);
     let old = disks.path("b/t-0");
-    fs::create_dir(&old).expect("a new folder");
+    fs::create_dir(&old).expect("a new directory");
     fs::write(old.join("partition.metadata"), "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAEA")
         .expect("a new file");
     fs::write(old.join("00000000000000000000.log"), "").expect("a new file");
     assert_eq!(disks.ask(&disks.path("b"), "t", 0), 0);
     let began = Instant::now();
     while !names(&disks.path("a"), "t-0").is_empty() {
-        assert!(began.elapsed() < PATIENCE, "it does not move: {}", disks.0.said());
+        assert!(began.elapsed() < PATIENCE, "the log did not move: {}", disks.0.said());
         thread::sleep(Duration::from_millis(5));
     }
     assert!(disks.read(0).into_iter().eq(0..3));
@@ -313,7 +314,7 @@ fn what_cannot_move_is_refused_as_by_kafka_and_what_is_deleted_leaves_nothing() 
     assert_eq!(disks.ask(Path::new("b"), "t", 0), ErrorCode::LOG_DIR_NOT_FOUND.0);
     assert_eq!(disks.ask(&b, "t", 1), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0);
     assert_eq!(disks.ask(&b, "u", 0), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0);
-    // Where it lies: nothing to do, or the end of a move.
+    // A move to the log's current directory does nothing, or cancels a move in progress.
     assert_eq!(disks.ask(&a, "t", 0), 0);
     assert_eq!(disks.ask(&b, "t", 0), 0);
     assert_eq!(disks.ask(&a, "t", 0), 0);
@@ -325,7 +326,7 @@ fn what_cannot_move_is_refused_as_by_kafka_and_what_is_deleted_leaves_nothing() 
     assert_eq!(deleted.responses[0].error_code, 0);
     let began = Instant::now();
     while ["a", "b"].iter().any(|dir| !names_of(&disks, dir).is_empty()) {
-        assert!(began.elapsed() < PATIENCE, "something is left");
+        assert!(began.elapsed() < PATIENCE, "the deleted topic left directories behind");
         thread::sleep(Duration::from_millis(5));
     }
 }

@@ -1,4 +1,5 @@
-//! What people bring along and look at: Apache Kafka's configuration, text as they saved it, a log that says why.
+//! What operators rely on: Apache Kafka's configuration files, text files from other systems, and logs that
+//! explain failures.
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,
@@ -19,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use process::{Broker, Folder, fails, free_address, millstream, offline, run};
 
-/// A broker started with nothing but a file; killed when dropped.
+/// A broker started with only a configuration file. Dropping it kills the process.
 struct Started(Child);
 
 impl Started {
@@ -39,7 +40,7 @@ impl Started {
         let mut stdout = BufReader::new(child.stdout.take().unwrap());
         let mut said = String::new();
         while !said.contains("Try:") {
-            assert!(stdout.read_line(&mut said).unwrap() > 0, "ended: {}", folder.log());
+            assert!(stdout.read_line(&mut said).unwrap() > 0, "the broker exited: {}", folder.log());
         }
         child.stdout = Some(stdout.into_inner());
         Self(child)
@@ -53,7 +54,7 @@ impl Drop for Started {
     }
 }
 
-/// Written for three brokers, with a key that Kafka does not know either.
+/// The file is written for three brokers, and has a key that Kafka does not know either.
 #[test]
 fn configuration_of_apache_kafka_is_taken_as_it_is() {
     let folder = Folder::new("properties");
@@ -138,7 +139,7 @@ fn scrapers_that_know_only_plain_text_get_it() {
     );
     assert!(ask("*/*").contains("content-type: application/openmetrics-text"));
     let browser = ask("text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8");
-    assert!(browser.contains("content-type: text/plain"), "it would be saved as a file: {browser}");
+    assert!(browser.contains("content-type: text/plain"), "a browser would download the response instead of showing it: {browser}");
 }
 
 #[test]
@@ -157,7 +158,7 @@ fn what_lies_in_a_data_directory_is_told_before_a_broker_runs_there() {
     let before = listing(&data);
     let told = check(&[], &data);
     assert!(told.code == 0 && told.out.contains("\norders\t"), "{told:?}");
-    assert!(told.out.contains("node 1 of cluster ") && told.out.contains("stopped in order"), "{told:?}");
+    assert!(told.out.contains("node 1 of cluster ") && told.out.contains(", shut down cleanly"), "{told:?}");
     assert!(told.out.contains("\ngroups with committed offsets: 1, offsets: 3\n"), "{told:?}");
     let json = check(&["--json"], &data);
     assert!(json.code == 0 && json.out.contains("\"problems\":[]"), "{json:?}");
@@ -169,18 +170,18 @@ fn what_lies_in_a_data_directory_is_told_before_a_broker_runs_there() {
     let mut damaged = whole.clone();
     damaged[whole.len() / 2] ^= 1;
     fs::write(&log, damaged).unwrap();
-    assert!(check(&[], &data).out.contains("00000000000000000000.log is damaged at byte "));
+    assert!(check(&[], &data).out.contains("00000000000000000000.log is corrupt at byte "));
     fs::write(&log, whole).unwrap();
     fs::rename(&metadata, folder.path().join("elsewhere")).unwrap();
     let told = check(&[], &data);
-    fails(&told, 1, "stands in the way");
+    fails(&told, 1, "found 1 problem");
     assert!(told.out.contains("problem: ") && told.out.contains("metadata.log.dir"), "{told:?}");
     fs::write(data.join("meta.properties"), "version=0\nbroker.id=1\ncluster.id=x\n").unwrap();
     assert!(check(&[], &data).out.contains("ZooKeeper"));
     fails(&check(&[], &folder.path().join("none")), 1, "cannot read ");
 }
 
-/// Every file with its size and the time of its last change.
+/// Every file with its size and modification time.
 fn listing(folder: &Path) -> Vec<String> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).unwrap() {

@@ -1,4 +1,5 @@
-//! The fuzzer's seeds, changed at random: no parser of logins, keys, rules or TLS records panics, and nobody gets in.
+//! Randomly mutates the fuzzer's seeds. No parser of SASL messages, keys, rules or TLS records may panic, and
+//! no mutation may authenticate.
 #![allow(clippy::disallowed_methods, reason = "files in the source tree")]
 
 use std::fs;
@@ -8,7 +9,7 @@ use storage::disk::memory::Random;
 
 const SEED: u64 = 1;
 const ROUNDS: usize = 1500;
-/// What means something to some parser, and a character that can be cut in two.
+/// Characters that are special to some parser, and a multi-byte character that can be split.
 const SIGNS: &[&str] =
     &[",", "=", "\0", "\x01", "\n", ".", "\"", "\\", "/", "$", "-", "@", ";", "/*", "\u{20ac}"];
 
@@ -23,7 +24,7 @@ fn check(name: &str, parser: fn(&[u8]) -> bool) {
             *(if parser(&bytes) { &mut read } else { &mut refused }) += 1;
         }
     }
-    assert!(read > 20 && refused > 20, "{read} read, {refused} refused");
+    assert!(read > 20 && refused > 20, "{read} accepted, {refused} rejected");
 }
 
 fn change(bytes: &mut Vec<u8>, random: &mut Random) {

@@ -1,4 +1,5 @@
-//! Clients that have a quota are held to it, together and on every core; others are not.
+//! Clients with a quota are throttled to it, summed over all connections and cores. Other clients are not
+//! throttled.
 #![allow(clippy::disallowed_methods, reason = "real processes and time")]
 
 use std::sync::Arc;
@@ -28,10 +29,10 @@ mod process;
 #[path = "server/wire.rs"]
 mod wire;
 
-/// What was taken longer ago than this does not count. Who takes as much as it can does so once in that time.
+/// Usage older than this does not count. A client at its limit bursts once per window.
 const WINDOW: Duration = Duration::from_secs(11);
 const FLOODED_FOR: Duration = Duration::from_secs(5 + 2 * 11 + 1);
-/// Two seconds' worth go at once, instead of ten.
+/// Allows a burst of two seconds' worth instead of ten.
 const SHORT_WINDOW: [&str; 4] = ["--shards", "2", "--set", "quota.window.num=3"];
 const PARTITIONS: i32 = 4;
 const RECORD_BYTES: usize = 1000;
@@ -56,7 +57,7 @@ impl ProducerContext for Acknowledged {
     type DeliveryOpaque = ();
 
     fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
-        let message = result.as_ref().expect("who has to wait loses nothing");
+        let message = result.as_ref().expect("throttling loses no records");
         self.0.fetch_add(message.payload_len() as u64, Ordering::Relaxed);
     }
 }
@@ -72,7 +73,7 @@ fn producer(server: &Server, client_id: &str, acknowledged: &Acknowledged) -> Th
         .expect("a producer")
 }
 
-/// Sends as much as it can for so long.
+/// Produces as fast as possible for the given duration.
 fn flood(producer: &ThreadedProducer<Acknowledged>, lasting: Duration) {
     let (began, payload) = (Instant::now(), [b'x'; RECORD_BYTES]);
     let mut at = 0;
@@ -83,10 +84,10 @@ fn flood(producer: &ThreadedProducer<Acknowledged>, lasting: Duration) {
             thread::sleep(Duration::from_millis(1));
         }
     }
-    producer.flush(PATIENCE).expect("everything is answered");
+    producer.flush(PATIENCE).expect("all records get a delivery report");
 }
 
-/// What is done a second, once that which may go at once has gone.
+/// Measures the rate per second after the initial burst.
 fn steady_rate(done: &AtomicU64) -> f64 {
     thread::sleep(Duration::from_secs(5));
     let (began, before) = (Instant::now(), done.load(Ordering::Relaxed));
@@ -96,7 +97,7 @@ fn steady_rate(done: &AtomicU64) -> f64 {
 
 #[track_caller]
 fn assert_near(rate: f64, limit: f64) {
-    assert!((0.8..1.1).contains(&(rate / limit)), "{rate:.0} a second where {limit:.0} may be");
+    assert!((0.8..1.1).contains(&(rate / limit)), "{rate:.0} per second, but the limit is {limit:.0}");
 }
 
 #[test]
@@ -113,7 +114,7 @@ fn producers_and_consumers_with_a_quota_are_held_to_it() {
     set_quota(wire, "client-id", Some("held"), "consumer_byte_rate", CONSUMED);
 
     let held = Acknowledged::default();
-    // Their connections lie on both cores.
+    // Their connections are spread over both cores.
     let producers = [(); 3].map(|()| producer(&server, "held", &held));
     let consumed = AtomicU64::new(0);
     thread::scope(|scope| {
@@ -123,13 +124,13 @@ fn producers_and_consumers_with_a_quota_are_held_to_it() {
         scope.spawn(|| consume(&server, &consumed, FLOODED_FOR));
         let consuming = scope.spawn(|| steady_rate(&consumed));
         assert_near(steady_rate(&held.0), PRODUCED);
-        assert_near(consuming.join().expect("it only waits"), CONSUMED);
+        assert_near(consuming.join().expect("the measuring thread finishes"), CONSUMED);
     });
     let before = free.0.load(Ordering::Relaxed);
     let began = Instant::now();
     flood(&free_producer, Duration::from_secs(1));
     let rate = (free.0.load(Ordering::Relaxed) - before) as f64 / began.elapsed().as_secs_f64();
-    assert!(rate > 2.0 * PRODUCED, "{rate:.0} a second, and nothing limits it");
+    assert!(rate > 2.0 * PRODUCED, "{rate:.0} per second for a client without a quota");
 }
 
 /// Reads the topic again and again.
@@ -157,7 +158,7 @@ fn consume(server: &Server, consumed: &AtomicU64, lasting: Duration) {
                 consumed.fetch_add(message.payload_len() as u64, Ordering::Relaxed);
             }
             Some(Err(KafkaError::PartitionEOF(index))) => {
-                consumer.seek("t", index, Offset::Beginning, PATIENCE).expect("it is assigned");
+                consumer.seek("t", index, Offset::Beginning, PATIENCE).expect("the partition is assigned");
             }
             Some(Err(error)) => panic!("{error}"),
             None => {}
@@ -165,7 +166,7 @@ fn consume(server: &Server, consumed: &AtomicU64, lasting: Duration) {
     }
 }
 
-/// As the tests' own connections call themselves.
+/// The client id that `Wire` sends.
 const CLIENT: Option<&str> = Some("hostile");
 const NO_LIMIT: f64 = 1e12;
 
@@ -173,7 +174,7 @@ fn ping(wire: &mut Wire) -> ApiVersionsResponse {
     wire.ask(1, &ApiVersionsRequest::default())
 }
 
-/// Whether nothing is heard of a client before it has waited as it was told.
+/// Whether the client's next request is delayed for its throttle time.
 fn has_to_wait(wire: &mut Wire, told_ms: i32) -> bool {
     let began = Instant::now();
     ping(wire);
@@ -226,7 +227,7 @@ fn who_reads_too_much_gets_nothing_and_keeps_its_session() {
     set_quota(other, "client-id", CLIENT, "consumer_byte_rate", NO_LIMIT);
     (request.session_epoch, request.topics) = (3, Vec::new());
     let fourth: FetchResponse = wire.ask(12, &request);
-    assert_eq!((fourth.error_code, fourth.responses.len()), (0, 1), "what was not said yet");
+    assert_eq!((fourth.error_code, fourth.responses.len()), (0, 1), "the session still returns the undelivered partition");
 }
 
 #[test]
@@ -246,7 +247,7 @@ fn changes_of_topics_are_refused_or_held_up_as_the_version_has_it() {
         let answer: CreateTopicsResponse = wire.ask(version, &request);
         (ErrorCode(answer.topics[0].error_code), answer.throttle_time_ms)
     };
-    assert_eq!(create(wire, 7, "a", 5), (ErrorCode::NONE, 0), "who has something left may take more");
+    assert_eq!(create(wire, 7, "a", 5), (ErrorCode::NONE, 0), "a client with quota left may exceed it once");
     let (error, told_ms) = create(wire, 7, "b", 1);
     assert_eq!(error, ErrorCode::THROTTLING_QUOTA_EXCEEDED);
     assert!((20_000..=48_000).contains(&told_ms), "{told_ms}");

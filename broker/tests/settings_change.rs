@@ -1,4 +1,4 @@
-//! Settings that change while the broker runs: they hold for the next request on every core, and after a crash.
+//! Dynamic configuration changes take effect for the next request on every core, and survive a crash.
 #![allow(clippy::disallowed_methods, reason = "real processes, files and time")]
 
 use std::fs;
@@ -38,12 +38,12 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const LOGGER: i8 = 8;
 const GROUP: i8 = 32;
-/// Enough for some on each core.
+/// Enough partitions for each core to own some.
 const PARTITIONS: i32 = 8;
-/// For what happens in the background. Generous: the machine may have other work.
+/// The timeout for background work. Generous, because the host may be busy.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A change of each of these; without a value it goes back to its default.
+/// Alters the given settings. A setting without a value is reset to its default.
 fn try_alter(wire: &mut Wire, kind: i8, name: &str, changes: &[(&str, Option<&str>)]) -> ErrorCode {
     let change = |(name, value): &(&str, Option<&str>)| AlterableConfig {
         name: (*name).to_owned(),
@@ -77,7 +77,8 @@ fn value(wire: &mut Wire, kind: i8, name: &str, setting: &str) -> String {
     answer.results[0].configs[0].value.clone().expect("a value")
 }
 
-/// What becomes of a batch in each partition: the same everywhere.
+/// Produces a batch to each partition and checks that all have the same outcome: the error code, and whether
+/// the log append time is set.
 #[track_caller]
 fn produced(wire: &mut Wire, value: &[u8]) -> (ErrorCode, bool) {
     let batch = batch_of(Codec::None, value);
@@ -100,7 +101,7 @@ fn changed_settings_hold_for_the_next_request_on_every_core() {
     let wire = &mut Wire::connect(server.address());
     wire.create_topic("t", PARTITIONS);
     let big = vec![b'v'; 3000];
-    // Before any log is open, and after.
+    // Change the setting both before and after the logs are opened.
     alter(wire, TOPIC, "t", &[("max.message.bytes", Some("1000"))]);
     assert_eq!(produced(wire, &big), TOO_LARGE);
     alter(wire, TOPIC, "t", &[("max.message.bytes", None)]);
@@ -118,7 +119,7 @@ fn changed_settings_hold_for_the_next_request_on_every_core() {
     assert_eq!(produced(wire, b"keyless").0, ErrorCode::INVALID_RECORD);
     alter(wire, TOPIC, "t", &[("cleanup.policy", None)]);
     assert_eq!(produced(wire, b"keyless"), STORED);
-    // A refused change changes nothing.
+    // A rejected request changes nothing.
     let bad = [("max.message.bytes", Some("1")), ("segment.ms", Some("x"))];
     assert_eq!(try_alter(wire, TOPIC, "t", &bad), ErrorCode::INVALID_CONFIG);
     assert_eq!(produced(wire, &big), STORED);
@@ -131,7 +132,7 @@ fn smaller_segments_begin_with_the_next_batch() {
     wire.create_topic("t", PARTITIONS);
     let segments = || {
         let folders = (0..PARTITIONS).map(|index| server.data().join(format!("t-{index}")));
-        let files = folders.map(|folder| fs::read_dir(folder).expect("a partition's folder").count());
+        let files = folders.map(|folder| fs::read_dir(folder).expect("a partition's directory").count());
         files.collect::<Vec<_>>()
     };
     for _ in 0..3 {
@@ -188,7 +189,7 @@ fn what_was_answered_is_still_set_after_a_crash() {
     assert_eq!(produced(wire, &big), STORED);
 }
 
-/// Compacted as soon as some of it is dirty.
+/// Creates a topic that is compacted as soon as any of it is dirty.
 fn create_compacted(wire: &mut Wire, name: &str) {
     let config = |(name, value): (&str, &str)| CreatableTopicConfig {
         name: name.to_owned(),
@@ -211,7 +212,7 @@ fn create_compacted(wire: &mut Wire, name: &str) {
     assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
 }
 
-/// Some segments of one key's records to each partition.
+/// Writes several segments of records with one key to each partition.
 fn fill(wire: &mut Wire, name: &str) {
     for index in 0..PARTITIONS {
         for _ in 0..12 {
@@ -223,7 +224,7 @@ fn fill(wire: &mut Wire, name: &str) {
     }
 }
 
-/// Offsets of the first records that are left.
+/// The first remaining offset of each partition.
 fn first_offsets(wire: &mut Wire, name: &str) -> Vec<i64> {
     let first = |index| {
         let records = wire.fetch(name, index, 0, 1 << 20).records.unwrap_or_default();
@@ -248,7 +249,7 @@ fn compaction_that_rests_hears_of_a_shorter_rest_on_every_core_and_after_a_crash
     create_compacted(wire, "c");
     fill(wire, "c");
     thread::sleep(Duration::from_millis(300));
-    assert_eq!(first_offsets(wire, "c"), [0; PARTITIONS as usize], "it rests for an hour");
+    assert_eq!(first_offsets(wire, "c"), [0; PARTITIONS as usize], "the cleaner backs off for an hour");
     alter(wire, BROKER, "", &[("log.cleaner.backoff.ms", Some("50"))]);
     until_compacted(wire, "c", 0);
     server.kill();
@@ -257,7 +258,7 @@ fn compaction_that_rests_hears_of_a_shorter_rest_on_every_core_and_after_a_crash
     assert_eq!(value(wire, BROKER, "1", "log.cleaner.backoff.ms"), "50");
     fill(wire, "c");
     until_compacted(wire, "c", 12);
-    // One broker's wins over all brokers'.
+    // A per-broker setting overrides the cluster-wide default.
     alter(wire, BROKER, "1", &[("log.cleaner.backoff.ms", Some("3600000"))]);
     thread::sleep(Duration::from_millis(500));
     let before = first_offsets(wire, "c");
@@ -268,7 +269,7 @@ fn compaction_that_rests_hears_of_a_shorter_rest_on_every_core_and_after_a_crash
     until_compacted(wire, "c", 24);
 }
 
-/// The partitions that a member of group `g` shall have, and its epoch.
+/// Sends a heartbeat for a member of group `g`. Returns its epoch and the number of its assigned partitions.
 fn beat(wire: &mut Wire, member: &str, epoch: i32) -> (i32, usize) {
     let request = ConsumerGroupHeartbeatRequest {
         group_id: "g".to_owned(),
@@ -276,13 +277,13 @@ fn beat(wire: &mut Wire, member: &str, epoch: i32) -> (i32, usize) {
         member_epoch: epoch,
         rebalance_timeout_ms: 60_000,
         subscribed_topic_names: Some(vec!["t".to_owned()]),
-        // It says all, and so it is told all.
+        // A full heartbeat request gets a full response.
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
     let answer: ConsumerGroupHeartbeatResponse = wire.ask(1, &request);
     assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
-    let topics = answer.assignment.expect("the request says all").topic_partitions;
+    let topics = answer.assignment.expect("a full request gets an assignment").topic_partitions;
     (answer.member_epoch, topics.iter().map(|topic| topic.partitions.len()).sum())
 }
 
@@ -346,7 +347,7 @@ fn group_that_waits_for_its_next_assignment_hears_that_it_need_not() {
     wire.create_topic("t", PARTITIONS);
     let request = FindCoordinatorRequest { key: "g".to_owned(), ..Default::default() };
     let found: FindCoordinatorResponse = wire.ask(3, &request);
-    assert_eq!(found.error_code, 0, "the answer comes when the topic of groups is there");
+    assert_eq!(found.error_code, 0, "FindCoordinator responds once __consumer_offsets exists");
     let (first, count) = beat(wire, "first", 0);
     assert_eq!(count, 8);
     let (second, count) = beat(wire, "second", 0);
@@ -357,9 +358,9 @@ fn group_that_waits_for_its_next_assignment_hears_that_it_need_not() {
     assert_eq!(beat(wire, "first", first), (first, 8));
     alter(wire, BROKER, "", &[(interval, Some("0"))]);
     let (_, count) = beat(wire, "second", second);
-    assert!(count <= 4, "what the other has is not given away");
+    assert!(count <= 4, "partitions that the other member still owns are not reassigned");
     assert_eq!(beat(wire, "first", first).1, 4);
-    // It holds for groups that say nothing themselves, and after a crash.
+    // The setting applies to groups without their own override, and survives a crash.
     assert_eq!(value(wire, GROUP, "g", "consumer.assignment.interval.ms"), "0");
     alter(wire, GROUP, "g", &[("consumer.assignment.interval.ms", Some("14000"))]);
     assert_eq!(value(wire, GROUP, "g", "consumer.assignment.interval.ms"), "14000");
@@ -375,7 +376,7 @@ fn a_logger_says_more_until_it_is_told_not_to() {
     let wire = &mut Wire::connect(server.address());
     let told = || {
         let before = server.said().matches("connection closed").count();
-        Wire::connect(server.address()).send_frame(&[0; 4]).expect("the kernel takes it");
+        Wire::connect(server.address()).send_frame(&[0; 4]).expect("the kernel accepts the bytes");
         let began = Instant::now();
         while began.elapsed() < Duration::from_millis(500) {
             if server.said().matches("connection closed").count() > before {
@@ -395,7 +396,7 @@ fn a_logger_says_more_until_it_is_told_not_to() {
     assert_eq!(try_alter(wire, LOGGER, "1", &[("no::such", Some("INFO"))]), ErrorCode::INVALID_CONFIG);
 }
 
-/// Whether somebody new is served, at once and in the end.
+/// Whether a new connection gets a response within `timeout`.
 fn is_served(server: &Server, patience: Duration) -> bool {
     let mut wire = Wire::connect(server.address());
     let asked = wire.send(&frame(0, 1, &ApiVersionsRequest::default()));
@@ -408,11 +409,11 @@ fn more_or_fewer_connections_are_let_in_from_the_next_one_on() {
     let wire = &mut Wire::connect(server.address());
     assert!(is_served(&server, PATIENCE));
     alter(wire, BROKER, "1", &[("max.connections.per.ip", Some("1"))]);
-    assert!(!is_served(&server, PATIENCE), "this address has its connection");
+    assert!(!is_served(&server, PATIENCE), "this address is at its connection limit");
     alter(wire, BROKER, "1", &[("max.connections.per.ip", None), ("max.connections", Some("1"))]);
     let mut waiting = Wire::connect(server.address());
-    waiting.send(&frame(0, 1, &ApiVersionsRequest::default())).expect("the kernel takes it");
-    assert!(matches!(waiting.hear(Duration::from_millis(300)), Heard::Silence), "it is not its turn");
+    waiting.send(&frame(0, 1, &ApiVersionsRequest::default())).expect("the kernel accepts the bytes");
+    assert!(matches!(waiting.hear(Duration::from_millis(300)), Heard::Silence), "the connection must wait for a free slot");
     alter(wire, BROKER, "1", &[("max.connections", None)]);
     assert!(matches!(waiting.hear(PATIENCE), Heard::Frame(_)));
     let of_listener = "listener.name.plaintext.max.connections";
@@ -439,7 +440,7 @@ fn idle_producers_are_forgotten_sooner() {
     thread::sleep(Duration::from_millis(10));
     alter(wire, BROKER, "", &[("producer.id.expiration.ms", Some("1"))]);
     for index in 0..PARTITIONS {
-        assert_eq!(produce(wire, index, 7, 5), ErrorCode::NONE, "it is nobody who was here before");
+        assert_eq!(produce(wire, index, 7, 5), ErrorCode::NONE, "the expired producer is treated as new");
     }
 }
 
@@ -511,13 +512,13 @@ fn store_that_cannot_be_loaded_is_refused_before_it_is_stored() {
             assert_eq!(error, ErrorCode::INVALID_REQUEST, "{name}={text}");
         }
     }
-    // The static trust store does not come back in the place of one that has gone.
+    // A missing dynamic trust store does not fall back to the static one.
     let copy = server.data().with_file_name("trusted.pem");
     fs::copy(fixture("stranger.pem"), &copy).expect("a file of ours");
     alter(wire, BROKER, "1", &[(trust, copy.to_str())]);
     server.stop();
     fs::remove_file(&copy).expect("a file of ours");
-    assert!(server.refused().contains("the dynamic value cannot be put in force"));
+    assert!(server.refused().contains("the dynamic value cannot be applied"));
 }
 
 #[test]
@@ -553,5 +554,5 @@ fn audit_log_has_refusals_of_http_however_quiet_the_rest_is() {
         stream.read_to_string(&mut response).unwrap();
         assert!(response.contains(" 401 "), "{response}");
     }
-    assert_eq!(server.said().matches("login to HTTP refused").count(), 1, "{}", server.said());
+    assert_eq!(server.said().matches("HTTP authentication failed").count(), 1, "{}", server.said());
 }

@@ -1,5 +1,5 @@
-//! More clients than there may be, clients that leave while they wait, fewer open files than partitions: what there is too
-//! little of is waited for, and nothing is lost by it.
+//! Resource limits: too many clients, clients that disconnect while waiting, and fewer file descriptors than
+//! partitions. The broker waits for the scarce resource and loses nothing.
 #![allow(clippy::disallowed_methods, reason = "a test of processes needs processes, files, ports and time")]
 
 #[path = "server/process.rs"]
@@ -32,7 +32,7 @@ fn connections_over_the_limit_wait_until_others_end() {
     let broker = Started::on(&folder, "listeners = 'PLAINTEXT://127.0.0.1:0'\nmax.connections = 5\n");
     let mut crowd: Vec<_> = (0..12).map(|_| Wire::connect(broker.listening()[0])).collect();
     for wire in &mut crowd {
-        wire.send(&frame(0, 1, &ApiVersionsRequest::default())).expect("the kernel takes it");
+        wire.send(&frame(0, 1, &ApiVersionsRequest::default())).expect("the kernel accepts the bytes");
     }
     let mut waiting = crowd.split_off(5);
     for wire in &mut crowd {
@@ -41,9 +41,9 @@ fn connections_over_the_limit_wait_until_others_end() {
     assert!(waiting.iter_mut().all(|wire| matches!(wire.hear(AT_ONCE / 5), Heard::Silence)));
     crowd.truncate(2);
     for wire in &mut waiting[..3] {
-        assert!(matches!(wire.hear(SOON), Heard::Frame(_)), "in the order they came");
+        assert!(matches!(wire.hear(SOON), Heard::Frame(_)), "waiting connections are served in arrival order");
     }
-    assert!(matches!(waiting[3].hear(AT_ONCE), Heard::Silence), "there are five again");
+    assert!(matches!(waiting[3].hear(AT_ONCE), Heard::Silence), "the limit of five is reached again");
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn one_address_has_no_more_connections_than_it_may() {
     assert_eq!(asked.collect::<Vec<_>>(), [true, true, false]);
 }
 
-/// However long they said that they would wait.
+/// This holds however long their requests' timeouts are.
 #[test]
 fn clients_that_left_are_let_go_within_seconds() {
     let folder = Folder::new("left");
@@ -79,9 +79,9 @@ fn clients_that_left_are_let_go_within_seconds() {
         fetch(0, 1, 1),
         fetch(1, 0, 1),
         fetch(0, 0, i32::MAX),
-        // More than a connection may have under way: nobody reads how it ends.
+        // More requests than a connection may have in flight, so the broker does not read up to the EOF.
         fetch(1, 0, 1).repeat(200),
-        // Until the other member has come again, too.
+        // This join waits until the other member has rejoined.
         frame(3, 1, &join_request("g")),
     ];
     let leaving: Vec<_> = (0..20)
@@ -92,10 +92,10 @@ fn clients_that_left_are_let_go_within_seconds() {
         })
         .collect();
     let open = || broker.connections().iter().sum::<u64>();
-    until("they are all there", || open() == 21);
+    until("all clients are connected", || open() == 21);
     thread::sleep(AT_ONCE);
     drop(leaving);
-    until("they are gone", || open() == 1);
+    until("the closed connections are released", || open() == 1);
 }
 
 fn until(what: &str, is_so: impl Fn() -> bool) {
@@ -125,17 +125,17 @@ fn join(wire: &mut Wire, group: &str) -> JoinGroupResponse {
         if answer.error_code == 0 || began.elapsed() > SOON {
             return answer;
         }
-        // Which makes the topic that groups live in.
+        // FindCoordinator triggers the creation of `__consumer_offsets`.
         let request = FindCoordinatorRequest { key: group.to_owned(), ..Default::default() };
         let _: FindCoordinatorResponse = wire.ask(3, &request);
         thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// A broker that may have so many files open: a soft limit, and a hard one.
+/// A broker with the given soft and hard limits on open files.
 fn with_open_files(name: &str, soft: usize, hard: usize) -> Server {
     let script = format!("ulimit -Sn {soft} && ulimit -Hn {hard} && exec \"$@\"");
-    // The kernel lets a crowd in, so that it is the broker that has to have it wait.
+    // With a large backlog the kernel accepts all connections, so the broker has to make them wait.
     let settings = ["--shards", "2", "--set", "socket.listen.backlog.size=4096"];
     Server::start_on(name, &["sh".to_owned(), "-c".to_owned(), script], &settings)
 }
@@ -150,7 +150,7 @@ fn more_partitions_than_the_soft_limit_of_open_files_take_records() {
     assert_eq!(refused.count(), 0);
 }
 
-/// Its log file is on a disk without room, or whoever read the log has left.
+/// As when the broker's log output goes to a full disk or a closed pipe.
 #[test]
 fn a_log_that_cannot_be_written_ends_nothing() {
     let mute = ["sh", "-c", "exec \"$@\" > /dev/full 2>&1"].map(str::to_owned);
@@ -170,7 +170,7 @@ fn a_log_that_cannot_be_written_ends_nothing() {
     assert_eq!(refused.code(), Some(2));
 }
 
-/// As `ulimit -f` or `LimitFSIZE` says.
+/// The limit is set by `ulimit -f` or systemd's `LimitFSIZE`.
 #[test]
 fn a_file_that_may_not_grow_refuses_records_and_nothing_else() {
     const LIMIT_KIB: usize = 4096;
@@ -196,7 +196,7 @@ fn a_crowd_of_clients_leaves_logs_their_files() {
     wire.create_topic("t", 20);
     let mut crowd: Vec<_> = (0..CROWD).filter_map(|_| Wire::try_connect(server.address()).ok()).collect();
     for wire in &mut crowd {
-        wire.send(&frame(0, 1, &ApiVersionsRequest::default())).expect("the kernel takes it");
+        wire.send(&frame(0, 1, &ApiVersionsRequest::default())).expect("the kernel accepts the bytes");
     }
     let is_served = |wire: &mut Wire| matches!(wire.hear(Duration::from_millis(20)), Heard::Frame(_));
     let served = crowd.iter_mut().map(is_served).filter(|is_served| *is_served).count();

@@ -1,5 +1,5 @@
-//! What a start says and opens: real ports where it was told to find some, cores with listeners of their own, one
-//! broker on a directory.
+//! What a start prints and opens: actual ports for port 0, per-core listeners, and the lock that allows one
+//! broker per directory.
 #![allow(clippy::disallowed_methods, reason = "a test of processes needs processes, files, ports and time")]
 
 #[path = "start/started.rs"]
@@ -30,12 +30,12 @@ listener = 'OWN://127.0.0.1:0'
 fn free_ports_are_what_clients_are_told() {
     let folder = Folder::new("free-ports");
     let dealt = Started::on(&folder, OWN_LISTENER).check_ports();
-    // The registration of a second start says the second start's ports.
+    // After a restart, the registration has the new ports.
     assert_eq!(Started::on(&folder, OWN_LISTENER).check_ports().len(), dealt.len());
 }
 
 impl Started {
-    /// Each listener tells its own port to those who come through it.
+    /// Checks that each listener advertises its own port to its clients.
     fn check_ports(&self) -> Vec<u16> {
         let listening = self.listening();
         assert_eq!(listening.len(), 2, "{}", self.said);
@@ -65,7 +65,7 @@ fn what_comes_to_a_cores_own_listener_is_served_there() {
     let mut own: Vec<_> = (0..5).map(|_| Wire::connect(listening[1])).collect();
     own.iter_mut().for_each(|wire| assert_eq!(ask(wire).brokers.len(), 1));
     assert_eq!(broker.connections(), [0, 5]);
-    // The others make up for it.
+    // Connections on the shared listener are assigned so as to restore the balance.
     let mut dealt: Vec<_> = (0..5).map(|_| Wire::connect(listening[0])).collect();
     dealt.iter_mut().for_each(|wire| assert_eq!(ask(wire).brokers.len(), 1));
     assert_eq!(broker.connections(), [5, 5]);
@@ -101,7 +101,7 @@ fn metrics_are_served_as_what_they_are() {
         "{head}"
     );
     assert!(body.ends_with("\n# EOF\n"), "{body}");
-    // Neighbouring partitions live on different cores, and each wrote once.
+    // Adjacent partitions are on different cores, and each core wrote once.
     for line in [
         "millstream_flush_batches_count{core=\"0\"} 1\n",
         "millstream_flush_batches_count{core=\"1\"} 1\n",
@@ -123,13 +123,13 @@ fn an_idle_broker_is_small_and_its_partitions_cost_little() {
     let mut wire = Wire::connect(broker.listening()[0]);
     wire.create_topic("one", 1);
     let idle = broker.resident_bytes();
-    assert!(idle <= 40 << 20, "{} MiB when nothing happens", idle >> 20);
+    assert!(idle <= 40 << 20, "{} MiB when idle", idle >> 20);
     let began = Instant::now();
     wire.create_topic("many", PARTITIONS);
     let took = began.elapsed();
     assert!(took < Duration::from_secs(2), "{PARTITIONS} partitions took {took:?}");
     let each = broker.resident_bytes().saturating_sub(idle) / PARTITIONS as u64;
-    assert!(each <= 4096, "{each} bytes a partition that nobody wrote to");
+    assert!(each <= 4096, "{each} bytes per empty partition");
 }
 
 #[test]
@@ -149,19 +149,19 @@ fn leader_epochs_rise_only_where_records_may_be_gone() {
     assert_eq!(epochs(&broker), [0; 3]);
     broker.stop();
     let broker = Started::on(&folder, &settings("written"));
-    assert_eq!(epochs(&broker), [0; 3], "a clean stop has synced all");
+    assert_eq!(epochs(&broker), [0; 3], "a clean shutdown has synced everything");
     drop(broker);
     let broker = Started::on(&folder, &settings("written"));
     assert_eq!(epochs(&broker), [1; 3], "killed");
     drop(broker);
     let broker = Started::on(&folder, &settings("synced"));
-    assert_eq!(epochs(&broker), [2; 3], "what the last run promised counts, not what this one does");
+    assert_eq!(epochs(&broker), [2; 3], "the previous run's durability setting counts, not this run's");
     let mut wire = Wire::connect(broker.listening()[0]);
     assert_eq!(wire.produce("t", 0, &batch_of(Codec::None, b"y")).base_offset, 1);
     assert_eq!(wire.fetch("t", 0, 0, 1 << 20).high_watermark, 2);
     drop(broker);
     let broker = Started::on(&folder, &settings("synced"));
-    assert_eq!(epochs(&broker), [2; 3], "killed, and nothing can be gone");
+    assert_eq!(epochs(&broker), [2; 3], "killed, but no record can be lost");
 }
 
 #[test]

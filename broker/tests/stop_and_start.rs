@@ -1,5 +1,5 @@
-//! How a broker ends and what the next start finds: asked to stop, asked twice, killed while it deletes, out
-//! of room.
+//! How a broker stops and what the next start finds: after one SIGTERM or two, a kill during a deletion, or a
+//! full disk.
 #![allow(clippy::disallowed_methods, reason = "real processes, files, threads and time")]
 
 #[path = "stop_and_start/commit_log.rs"]
@@ -21,7 +21,7 @@ mod recover;
 #[path = "server/wire.rs"]
 mod wire;
 
-/// On both reactors where there are two.
+/// Runs a check on both reactors, if the host supports both.
 fn on_each_reactor(name: &str, check: fn(process::Server)) {
     let start = |kind: &str| {
         let reactor = format!("reactor={kind}");

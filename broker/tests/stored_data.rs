@@ -1,7 +1,8 @@
-//! What users stored opens whole in this version: data directories that the first format's broker left.
+//! Data directories written in the first on-disk format open in this version with nothing lost.
 //!
-//! They lie in `fixtures/`: one stopped in order, one killed with records in its commit logs, and one of version 0.1.0 after
-//! a power cut. To make such from another version's binary (nothing is made if the variable is not set):
+//! The archives are in `fixtures/`: one after a clean shutdown, one killed with records in its commit logs,
+//! and one of version 0.1.0 after a power loss. To regenerate them with another version's binary (nothing is
+//! generated unless the variable is set):
 //!
 //! ```sh
 //! MAKE_STORED_DATA=path/to/millstream cargo test -p broker --test stored_data
@@ -27,10 +28,10 @@ use protocol::records::compression::{Codec, compress, decompress};
 use started::{Folder, Started};
 use wire::Wire;
 
-/// Far above what any of them unpacks to.
+/// Far above the decompressed size of any fixture.
 const ARCHIVE_BYTES_MAX: usize = 256 << 20;
 
-/// Two data directories, two cores, and nothing that expires while the fixture grows old.
+/// Two data directories, two cores, and no expiration, so that the fixtures stay valid as they age.
 fn settings(folder: &Folder) -> String {
     let (a, b) = (folder.path("data/a"), folder.path("data/b"));
     format!(
@@ -53,7 +54,7 @@ fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/{name}.tar.zst"))
 }
 
-/// The fixture's directory as it was.
+/// Extracts a fixture into a temporary directory.
 fn unpacked(name: &str) -> Folder {
     unpacked_as(name, name)
 }
@@ -61,10 +62,10 @@ fn unpacked(name: &str) -> Folder {
 fn unpacked_as(name: &str, folder: &str) -> Folder {
     let folder = Folder::new(folder);
     let packed = fs::read(fixture(name)).expect("a fixture");
-    let archive = decompress(Codec::Zstd, &packed, ARCHIVE_BYTES_MAX).expect("it was packed so");
+    let archive = decompress(Codec::Zstd, &packed, ARCHIVE_BYTES_MAX).expect("a zstd archive");
     for (path, bytes) in archive::unpack(&archive) {
         let path = folder.data().join(path);
-        fs::create_dir_all(path.parent().expect("a folder")).expect("a folder of our own");
+        fs::create_dir_all(path.parent().expect("a parent directory")).expect("the test's directory");
         fs::write(path, bytes).expect("a file of our own");
     }
     folder
@@ -78,7 +79,7 @@ fn check_served(folder: &Folder) {
     let broker = Started::on(folder, &settings(folder));
     written::check(&mut Wire::connect(broker.listening()[0]));
     assert!(!broker.log().contains("ERROR"), "{}", broker.log());
-    // And it stays so.
+    // The data also survives a restart.
     broker.stop();
     let broker = Started::on(folder, &settings(folder));
     written::check(&mut Wire::connect(broker.listening()[0]));
@@ -99,7 +100,8 @@ fn what_only_the_commit_logs_kept_through_a_power_cut_is_there() {
     check("format-1-power-cut");
 }
 
-/// Apache Kafka 4.3.1 ran on it: a topic with messages of magic 1, and one of which records were deleted.
+/// Apache Kafka 4.3.1 wrote this fixture: a topic with messages of magic 1, and one from which records were
+/// deleted.
 #[test]
 fn what_apache_kafka_kept_since_before_there_were_batches_is_served() {
     let folder = unpacked("kafka-4.3-trimmed-and-old");
@@ -112,7 +114,7 @@ fn what_apache_kafka_kept_since_before_there_were_batches_is_served() {
         assert_eq!((found.error_code, found.high_watermark), (0, 10));
         let records = found.records.expect("records");
         let stored = fs::read(folder.data().join("old-0/00000000000000000000.log")).expect("its log");
-        assert!(stored.windows(records.len()).any(|part| part == records), "as they lie there");
+        assert!(stored.windows(records.len()).any(|part| part == records), "messages are served as stored");
         assert_eq!(records.windows(3).filter(|part| part == b"old").count(), 7);
         broker.stop();
     };
@@ -120,7 +122,7 @@ fn what_apache_kafka_kept_since_before_there_were_batches_is_served() {
     look(&folder);
     for command in [&["verify"][..], &["dump", "--print-data-log"]] {
         let mut millstream = Command::new(env!("CARGO_BIN_EXE_millstream"));
-        let done = millstream.arg("log").args(command).arg(folder.data()).output().expect("it runs");
+        let done = millstream.arg("log").args(command).arg(folder.data()).output().expect("the binary runs");
         let said = String::from_utf8_lossy(&done.stdout);
         assert!(done.status.success(), "{said}{}", String::from_utf8_lossy(&done.stderr));
         assert!(

@@ -1,4 +1,4 @@
-//! What systemd hears of a broker that it started.
+//! The notifications that systemd receives from a broker that it started.
 #![allow(clippy::disallowed_methods, reason = "a test of processes needs processes, sockets and time")]
 
 #[path = "server/process.rs"]
@@ -18,11 +18,11 @@ const PATIENCE: Duration = Duration::from_secs(20);
 #[test]
 fn systemd_hears_of_the_start_of_life_and_of_the_stop() {
     let path = std::env::temp_dir().join(format!("notify-{}", std::process::id()));
-    let socket = UnixDatagram::bind(&path).expect("a socket in our own folder");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a time that is none of zero");
+    let socket = UnixDatagram::bind(&path).expect("a socket in the temporary directory");
+    socket.set_read_timeout(Some(PATIENCE)).expect("a nonzero timeout");
     let hear = || {
         let mut message = [0; 256];
-        let length = socket.recv(&mut message).expect("it is told in time");
+        let length = socket.recv(&mut message).expect("a notification arrives in time");
         String::from_utf8_lossy(&message[..length]).trim_end().to_owned()
     };
     let variables = format!("NOTIFY_SOCKET={} WATCHDOG_USEC=400000 WATCHDOG_PID=$$", path.display());
@@ -34,7 +34,7 @@ fn systemd_hears_of_the_start_of_life_and_of_the_stop() {
     }
     assert_eq!(heard.into_iter().collect::<Vec<_>>(), ["READY=1", "WATCHDOG=1"]);
     assert!(server.stop().success());
-    // Signs of life came in between; if the stop was never told, there is silence in the end.
+    // Skip watchdog pings. If STOPPING is never sent, the receive times out.
     while hear() != "STOPPING=1" {}
     fs::remove_file(path).expect("our own socket");
 }

@@ -1,4 +1,4 @@
-//! Clients push their own metrics when they are asked to, and the metrics page shows them.
+//! Clients push the metrics that a subscription requests (KIP-714), and the metrics page shows them.
 #![allow(clippy::disallowed_methods, reason = "real processes, files and time")]
 
 #[path = "start/started.rs"]
@@ -27,7 +27,7 @@ const WITHOUT_PAGE: &str = "listeners = 'PLAINTEXT://127.0.0.1:0'\n";
 const CLIENT_METRICS: i8 = 16;
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What is wanted of clients from now on.
+/// Sets the client metrics subscription.
 fn subscribe(wire: &mut Wire, settings: &[(&str, &str)]) {
     let set = |(name, value): &(&str, &str)| AlterableConfig {
         name: (*name).to_owned(),
@@ -44,7 +44,7 @@ fn subscribe(wire: &mut Wire, settings: &[(&str, &str)]) {
     assert_eq!(answer.responses[0].error_code, 0, "{:?}", answer.responses[0].error_message);
 }
 
-/// The page's lines about a metric, as soon as there are any.
+/// Waits for a metric to appear on the page, and returns its lines.
 fn shown(broker: &Started, name: &str) -> Vec<String> {
     let began = Instant::now();
     loop {
@@ -72,7 +72,7 @@ fn librdkafka_pushes_what_it_is_asked_for() {
             .set("client.id", client_id)
             .create()
             .expect("a producer");
-        producer.send(BaseRecord::<(), str>::to("t").payload("x")).expect("there is room");
+        producer.send(BaseRecord::<(), str>::to("t").payload("x")).expect("the producer's queue has space");
         producer.flush(PATIENCE).expect("it is acknowledged");
         producer
     };
@@ -116,7 +116,7 @@ fn a_client_is_the_same_whatever_core_it_comes_to() {
     let mut pushed = |at: usize| ErrorCode(wires[at].ask::<_, PushTelemetryResponse>(0, &push).error_code);
     assert_eq!(pushed(1), ErrorCode::INVALID_RECORD);
     assert_eq!(pushed(2), ErrorCode::THROTTLING_QUOTA_EXCEEDED);
-    // Something else is wanted on every core.
+    // A changed subscription takes effect on every core.
     subscribe(&mut wires[3], &[("metrics", "b.")]);
     for at in 0..4 {
         let answer: PushTelemetryResponse = wires[at].ask(0, &push);

@@ -1,6 +1,6 @@
-//! The code as text: layers, names, sizes, links. What the compiler cannot see and good will would not keep.
+//! Checks of the source text that the compiler cannot make: layers, names, sizes and links.
 //!
-//! Every check returns what it found, so that one run shows all of it.
+//! Every check returns its findings, so that one run shows all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -11,8 +11,8 @@ use source::{blanked, closing, imports, line_of, occurrences, without_tests};
 #[path = "tidy/source.rs"]
 mod source;
 
-/// Inside broker/src, from the top: a layer uses the layers below it, never one above. Modules of one row may use
-/// each other as long as no two of them do so in a circle.
+/// The layers of broker/src, from the top. A layer may use those below it, never one above. Modules of one
+/// row may use each other as long as they form no cycle.
 const LAYERS: &[&[&str]] = &[
     &["main", "lib", "cli", "server", "parsers"],
     &["net", "admin"],
@@ -23,7 +23,7 @@ const LAYERS: &[&[&str]] = &[
     &["transport", "config", "log_limit", "loggers", "metrics", "patience", "promise"],
 ];
 
-/// Our crates: folder, package, which of ours it may depend on.
+/// The workspace's crates: directory, package, and the workspace crates that it may depend on.
 const CRATES: &[(&str, &str, &[&str])] = &[
     ("protocol", "protocol", &[]),
     ("protocol/generator", "protocol-generator", &[]),
@@ -35,7 +35,8 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("bench-harness", "bench-harness", &["protocol"]),
 ];
 
-/// Words that code (not comments, not strings) holds only under the named places; none named: nowhere.
+/// Words that code (excluding comments and strings) may contain only under the listed paths. An empty list
+/// bans a word everywhere.
 const WORDS: &[(&str, &[&str])] = &[
     ("glommio::", &["broker/reactor/", "bench-harness/"]),
     ("io_uring::", &["broker/reactor/", "bench-harness/"]),
@@ -58,7 +59,7 @@ const PRINTERS: &[&str] = &[
     "/benches/",
 ];
 
-/// What a crate that only decides, or only knows bytes, has no business with: folder, words.
+/// Words banned in crates that must not do I/O or read the clock: directory, words.
 const PURE: &[(&str, &[&str])] = &[
     ("protocol/src/", &["async", ".await", "std::fs", "std::net", "std::thread", "Instant", "SystemTime"]),
     (
@@ -68,7 +69,7 @@ const PURE: &[(&str, &[&str])] = &[
     ("storage/src/", &["std::fs", "std::net", "std::thread", "Instant", "SystemTime"]),
 ];
 
-/// A crate's sources, and those of its modules whose files use each other in no circle; "" is all of them.
+/// A crate's source directory, and the modules whose files must have no import cycle. "" means all of them.
 const WITHOUT_CIRCLES: &[(&str, &[&str])] = &[
     ("broker/cluster/src/", &["groups", "transactions", "controller", "access", "quota"]),
     ("bench-harness/src/", &[""]),
@@ -79,10 +80,10 @@ const BANNED_NAMES: &[&str] = &[
     "data", "mod",
 ];
 
-/// Registries that a user's own download comes from: file, word.
+/// Registry hosts that the product downloads from for its users: file, word.
 const DOWNLOADS: &[(&str, &str)] = &[("bench-harness/src/target/jars.rs", concat!("repo1.ma", "ven"))];
 
-/// Generated: only their being current is checked, elsewhere.
+/// Generated code is exempt. Another test checks that it is up to date.
 const GENERATED: &str = "protocol/src/messages/";
 const FILE_LINES_MAX: usize = 800;
 const FUNCTION_LINES_MAX: usize = 70;
@@ -116,9 +117,9 @@ fn the_tree_is_tidy() {
 
 struct Tree {
     root: PathBuf,
-    /// Every text file: path from the root, content.
+    /// Every text file: path from the root, and contents.
     text: BTreeMap<String, String>,
-    /// Every .rs file with comments and strings blanked; `code` ends where its tests begin.
+    /// Every .rs file with comments and strings blanked, up to its inline tests.
     code: BTreeMap<String, String>,
 }
 
@@ -126,7 +127,7 @@ impl Tree {
     fn read() -> Self {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"))
             .parent()
-            .expect("broker/ lies in the workspace")
+            .expect("broker/ is inside the workspace")
             .to_path_buf();
         let mut text = BTreeMap::new();
         walk(&root, &root, &mut text);
@@ -182,7 +183,7 @@ fn layers(tree: &Tree) -> Vec<String> {
             uses.extend(used.first().map(|first| (own[0].to_owned(), first.clone())));
         }
     }
-    // Layers keep arrows pointing down, so a circle of modules can only be one within a row.
+    // Imports between layers only point down, so a cycle of modules can only be within a row.
     for a in LAYERS[1..].iter().copied().flatten() {
         for b in LAYERS[1..].iter().copied().flatten().filter(|b| a < *b) {
             if reaches(&uses, a, b) && reaches(&uses, b, a) && rank(a) == rank(b) {
@@ -197,7 +198,7 @@ fn circles(tree: &Tree) -> Vec<String> {
     WITHOUT_CIRCLES.iter().flat_map(|(root, modules)| circles_in(tree, root, modules)).collect()
 }
 
-/// A file may use the modules that it is a part of.
+/// Finds import cycles. A file may use its own parent modules.
 fn circles_in(tree: &Tree, root: &str, modules: &[&str]) -> Vec<String> {
     let mut uses: BTreeSet<(String, String)> = BTreeSet::new();
     for (path, code) in tree.sources().filter(|(path, _)| path.starts_with(root)) {
@@ -216,7 +217,7 @@ fn circles_in(tree: &Tree, root: &str, modules: &[&str]) -> Vec<String> {
     }
     uses.retain(|(user, _)| modules.iter().any(|module| Path::new(user).starts_with(module)));
     let closing = uses.iter().filter(|(user, used)| reaches(&uses, used, user));
-    closing.map(|(user, used)| format!("{root}{user}.rs uses `{used}`, which comes back to it")).collect()
+    closing.map(|(user, used)| format!("{root}{user}.rs uses `{used}`, which forms an import cycle")).collect()
 }
 
 fn rank(module: &str) -> Option<usize> {
@@ -226,14 +227,14 @@ fn rank(module: &str) -> Option<usize> {
 fn misuse(tree: &Tree, own: &[&str], used: &[String]) -> Option<String> {
     let module = used.first()?.as_str();
     if rank(module)? < rank(own[0])? {
-        return Some(format!("`{}` lies below `{module}` and may not use it", own[0]));
+        return Some(format!("`{}` is in a lower layer than `{module}` and may not use it", own[0]));
     }
     if own[0] == "cli" && ["shard", "api", "net"].contains(&module) {
         return Some(format!("cli works offline and may not use `{module}`"));
     }
     let name = used.get(1).filter(|_| own[0] == "api" && module == "api" && own.len() > 1)?;
     let is_other = name != own[1] && tree.code.contains_key(&format!("broker/src/api/{name}.rs"));
-    is_other.then(|| "an api file may not use another; what they share lies a layer lower".to_owned())
+    is_other.then(|| "an API file may not use another; move shared code to a lower layer".to_owned())
 }
 
 fn reaches(uses: &BTreeSet<(String, String)>, from: &str, to: &str) -> bool {
@@ -256,7 +257,7 @@ fn crates(tree: &Tree) -> Vec<String> {
     {
         let folder = path.trim_end_matches("/Cargo.toml");
         let Some((_, _, allowed)) = CRATES.iter().find(|(place, ..)| *place == folder) else {
-            found.push(format!("{path}: a crate that broker/tests/tidy.rs does not know"));
+            found.push(format!("{path}: this crate is not listed in broker/tests/tidy.rs"));
             continue;
         };
         let mut section = "";
@@ -272,7 +273,7 @@ fn crates(tree: &Tree) -> Vec<String> {
             }
             let machine = ["glommio", "io-uring"].contains(&name) && section.ends_with("dependencies");
             if machine && !["broker/reactor", "bench-harness"].contains(&folder) {
-                found.push(format!("{path}: only broker/reactor names `{name}`"));
+                found.push(format!("{path}: only broker/reactor may depend on `{name}`"));
             }
         }
     }
@@ -292,7 +293,7 @@ fn words(tree: &Tree) -> Vec<String> {
         for (_, words) in PURE.iter().filter(|(place, _)| path.starts_with(place)) {
             let hits = words.iter().flat_map(|word| occurrences(code, word).map(move |at| (at, word)));
             found.extend(hits.map(|(at, word)| {
-                format!("{path}:{}: `{word}` in a crate that has none", line_of(code, at))
+                format!("{path}:{}: `{word}` is not allowed in this crate", line_of(code, at))
             }));
         }
     }
@@ -303,7 +304,7 @@ fn names(tree: &Tree) -> Vec<String> {
     let rust = tree.code.keys().filter(|path| !path.starts_with(GENERATED));
     let bad =
         rust.filter(|path| path.trim_end_matches(".rs").split('/').any(|part| BANNED_NAMES.contains(&part)));
-    bad.map(|path| format!("{path}: a name that says nothing; if only it fits, the thing is two things"))
+    bad.map(|path| format!("{path}: the name is too generic; if no specific name fits, split the module"))
         .collect()
 }
 
@@ -313,7 +314,7 @@ fn sizes(tree: &Tree) -> Vec<String> {
         let lines = code.lines().count();
         if lines > FILE_LINES_MAX {
             found.push(format!(
-                "{path}: {lines} lines, {FILE_LINES_MAX} at most; split it by the noun inside"
+                "{path}: {lines} lines, {FILE_LINES_MAX} at most; split it by responsibility"
             ));
         }
         for at in occurrences(code, "fn ") {
@@ -348,18 +349,18 @@ fn api_files(tree: &Tree) -> Vec<String> {
             .map(|word| word[..1].to_uppercase() + &word[1..])
             .collect();
         if occurrences(known, &camel).next().is_none() {
-            found.push(format!("{path}: `{camel}` is no API of Kafka"));
+            found.push(format!("{path}: `{camel}` is not a Kafka API"));
         }
         let header: String = tree.text[path].lines().take_while(|line| line.starts_with("//!")).collect();
         if !header.contains("version") || !header.contains(|c: char| c.is_ascii_digit()) {
-            found.push(format!("{path}: starts with a `//!` that names its key and versions"));
+            found.push(format!("{path}: must start with a `//!` that names its key and versions"));
         }
         let handles = ["pub fn handle(", "pub(crate) fn handle("]
             .iter()
             .map(|face| code.matches(face).count())
             .sum::<usize>();
         if handles != 1 {
-            found.push(format!("{path}: {handles} public `fn handle`, one is asked"));
+            found.push(format!("{path}: {handles} public `fn handle`, expected one"));
         }
     }
     found
@@ -379,7 +380,7 @@ fn dead_files(tree: &Tree) -> Vec<String> {
     while let Some(path) = open.pop() {
         let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
         let below = if is_root(&path) { folder.to_owned() } else { path.trim_end_matches(".rs").to_owned() };
-        // Tests live in the file, too, so the whole text counts here.
+        // Inline tests can declare modules too, so search the entire file.
         let (text, code) = (&tree.text[&path], blanked(&tree.text[&path]));
         let named = occurrences(&code, "mod ").filter_map(|at| {
             let name = code[at + 4..].split_once(';')?.0;
@@ -393,7 +394,7 @@ fn dead_files(tree: &Tree) -> Vec<String> {
         }
     }
     let dead = tree.code.keys().filter(|path| !alive.contains(*path));
-    dead.map(|path| format!("{path}: no `mod` leads here")).collect()
+    dead.map(|path| format!("{path}: not included by any `mod` declaration")).collect()
 }
 
 fn links(tree: &Tree) -> Vec<String> {
@@ -414,7 +415,7 @@ fn links(tree: &Tree) -> Vec<String> {
     found
 }
 
-/// The project knows nothing of the machine or the place where it was written.
+/// Finds references to the development environment: its paths, registry hosts and ticket numbers.
 fn speaks_of_itself(tree: &Tree) -> Vec<String> {
     let foreign = [
         concat!("/wo", "rk/"),

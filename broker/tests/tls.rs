@@ -1,4 +1,4 @@
-//! Listeners with TLS: who gets in, what others are told, and keys that change while everything runs.
+//! TLS listeners: which clients are accepted, the errors that others get, and key rotation at run time.
 #![allow(clippy::disallowed_methods, reason = "real processes, files and time")]
 
 use std::fs;
@@ -31,14 +31,14 @@ mod stores;
 #[path = "server/wire.rs"]
 mod wire;
 
-/// For what happens in the background. Generous: the machine may have other work.
+/// The timeout for background work. Generous, because the host may be busy.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn key(name: &str) -> String {
     format!("{}/tests/fixtures/tls/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
-/// A broker with a listener of each kind.
+/// A broker with a plaintext listener and a TLS listener.
 struct Encrypted {
     server: Server,
     address: String,
@@ -65,12 +65,12 @@ impl Encrypted {
     }
 
     fn socket(&self) -> TcpStream {
-        let socket = TcpStream::connect(&self.address).expect("it listens");
+        let socket = TcpStream::connect(&self.address).expect("the broker accepts connections");
         socket.set_read_timeout(Some(PATIENCE)).expect("a socket of ours");
         socket
     }
 
-    /// A new connection that has had an answer, if it gets one.
+    /// Opens a connection and returns it if the broker responds to a request on it.
     fn served(&self, client: &session::Client) -> Option<session::Stream> {
         let mut stream = session::Stream::new(session::begin(client), self.socket());
         session::ask(&mut stream).ok().map(|()| stream)
@@ -81,7 +81,7 @@ impl Encrypted {
     }
 }
 
-/// A client's file.
+/// Writes a client properties file.
 fn properties(server: &Server, name: &str, settings: &[(&str, &str)]) -> PathBuf {
     let path = server.data().with_file_name(name);
     let lines: String = settings.iter().map(|(name, value)| format!("{name}={value}\n")).collect();
@@ -146,7 +146,7 @@ fn keys_are_read_anew_and_broken_ones_change_nothing() {
     fs::write(&place, "no key at all").expect("a file of ours");
     thread::sleep(Duration::from_secs(7));
     assert!(is_served(&ca), "the old key stays");
-    // Whoever trusts a certificate needs nobody who vouches for it, and its name is not this host's.
+    // A directly trusted certificate needs no CA, but this one's name does not match the host.
     put("stranger.pem");
     let careless = properties(
         &broker.server,
@@ -154,7 +154,7 @@ fn keys_are_read_anew_and_broken_ones_change_nothing() {
         &[("ssl.truststore.location", &key("stranger.pem")), ("ssl.endpoint.identification.algorithm", "")],
     );
     until(&|| is_served(&careless));
-    assert!(!is_served(&stranger), "it is another host's");
+    assert!(!is_served(&stranger), "the certificate is for another host");
     let bootstrap = broker.server.bootstrap();
     let other = format!("listener.name.ssl.ssl.keystore.location={}", key("server.pem"));
     let set = run(&["config", "set", "broker", "1", &other, "-b", &bootstrap], b"");
@@ -171,62 +171,62 @@ fn what_is_no_handshake_ends_and_holds_nobody_up() {
     let half: Vec<TcpStream> = (0..200)
         .map(|_| {
             let mut socket = broker.socket();
-            socket.write_all(&hello).expect("it is listened to");
+            socket.write_all(&hello).expect("the connection is open");
             socket
         })
         .collect();
     for noise in [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0, 0, 0, 9, 0, 18, 0, 0, 0, 0, 0, 1, 0], &[0x16; 70_000]]
     {
         let mut socket = broker.socket();
-        // It may be gone before all of it is said.
+        // The broker may close the connection before everything is written.
         let _ = socket.write_all(noise);
         let mut said = Vec::new();
         let _ = socket.read_to_end(&mut said);
-        assert!(said.len() < 10, "an alert at most, and an end");
+        assert!(said.len() < 10, "at most an alert precedes the close");
     }
-    let plain = TcpStream::connect(broker.address()).expect("it listens");
+    let plain = TcpStream::connect(broker.address()).expect("the broker accepts connections");
     plain.set_read_timeout(Some(PATIENCE)).expect("a socket of ours");
-    (&plain).write_all(&hello).expect("it is listened to");
-    assert_eq!((&plain).read(&mut [0; 9]).unwrap_or(0), 0, "a listener without TLS ends it");
+    (&plain).write_all(&hello).expect("the connection is open");
+    assert_eq!((&plain).read(&mut [0; 9]).unwrap_or(0), 0, "a plaintext listener closes the connection");
     let waited = healthy.stop(Duration::from_secs(5));
     assert!(waited.mean < Duration::from_secs(1), "{waited:?}");
     drop(half);
 }
 
-/// A client need not wait for an answer between the end of the handshake and its first requests.
+/// A client may send its first requests together with the end of the handshake.
 #[test]
 fn what_comes_with_the_end_of_the_handshake_is_answered() {
     const REQUESTS: usize = 3000;
     let broker = Encrypted::start("tls-early", &[("ssl.keystore.location", &key("server.pem"))]);
     let mut session = session::begin(&session::client(None));
     let mut socket = broker.socket();
-    // ApiVersions 0, without a client's id.
+    // ApiVersions 0, with a null client id.
     let request = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
     session.set_buffer_limit(None);
     session.writer().write_all(&request.repeat(REQUESTS)).expect("a buffer without a limit");
     let mut all = Vec::new();
     while session.is_handshaking() {
-        session.write_tls(&mut socket).expect("it is listened to");
-        session.read_tls(&mut socket).expect("it answers");
+        session.write_tls(&mut socket).expect("the connection is open");
+        session.read_tls(&mut socket).expect("the broker responds");
         session.process_new_packets().expect("a handshake");
     }
     while session.wants_write() {
         session.write_tls(&mut all).expect("a buffer");
     }
     assert!(all.len() > request.len() * REQUESTS);
-    socket.write_all(&all).expect("it is listened to");
+    socket.write_all(&all).expect("the connection is open");
     let mut stream = rustls::Stream::new(&mut session, &mut socket);
     for _ in 0..REQUESTS {
-        assert_eq!(session::answer(&mut stream).expect("an answer")[..4], [0, 0, 0, 7]);
+        assert_eq!(session::answer(&mut stream).expect("a response")[..4], [0, 0, 0, 7]);
     }
 }
 
-/// Records of TLS and frames end in different places, and each frame has room for itself alone.
+/// TLS records and Kafka frames have different boundaries, and each frame's buffer fits only that frame.
 #[test]
 fn requests_of_any_size_are_answered_wherever_records_and_packets_end() {
     let broker = Encrypted::start("tls-pieces", &[("ssl.keystore.location", &key("server.pem"))]);
     let mut stream = broker.served(&session::client(None)).expect("it is served");
-    // ApiVersions 3, whose header has a tagged field of some length that nobody knows.
+    // ApiVersions 3, whose header has an unknown tagged field of the given length.
     let request = |(number, bytes): (u32, u32)| {
         let varint = [bytes as u8 | 0x80, (bytes >> 7) as u8 | 0x80, (bytes >> 14) as u8];
         let head = [&[0, 18, 0, 3][..], &number.to_be_bytes(), &[0xff, 0xff, 1, 9], &varint].concat();
@@ -237,14 +237,14 @@ fn requests_of_any_size_are_answered_wherever_records_and_packets_end() {
     let all: Vec<u8> = (0..).zip(sizes).flat_map(request).collect();
     for piece in [all.len(), 100_003, 16_384, 1_001] {
         for (at, part) in all.chunks(piece).enumerate() {
-            stream.write_all(part).expect("it is listened to");
+            stream.write_all(part).expect("the connection is open");
             if at % 7 == 3 {
                 stream.conn.refresh_traffic_keys().expect("TLS 1.3");
                 thread::sleep(Duration::from_millis(7));
             }
         }
         for number in 0..sizes.len() as u32 {
-            let answer = session::answer(&mut stream).expect("an answer");
+            let answer = session::answer(&mut stream).expect("a response");
             assert_eq!(answer[..6], [&number.to_be_bytes()[..], &[0, 0]].concat(), "in pieces of {piece}");
         }
     }

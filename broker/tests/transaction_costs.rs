@@ -1,5 +1,5 @@
-//! A transaction over many partitions costs its coordinator and the disk hardly more than one over a few.
-//! What a produce request costs is tested here too.
+//! A transaction over many partitions costs its coordinator and the disk hardly more than one over a few. The
+//! allocations of a produce request are tested here too.
 #![allow(clippy::disallowed_methods, reason = "a test of processes needs processes, files, ports and time")]
 
 #[path = "../../protocol/tests/hot_path/account.rs"]
@@ -37,7 +37,7 @@ const PARTITIONS: u64 = 64;
 const ROUNDS: u64 = 20;
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Allocations are counted over the whole process, so tests take turns.
+/// Allocations are counted over the entire process, so tests run one at a time.
 static TURN: Mutex<()> = Mutex::new(());
 
 #[test]
@@ -56,7 +56,7 @@ fn partitions_join_together_and_hear_of_the_end_together() {
     let records = |wire: &mut Wire| wire.fetch("__transaction_state", 0, 0, 1).high_watermark as u64;
     let before = (records(&mut wire), commit_log_writes(&broker));
     (0..ROUNDS).for_each(|_| transact(&mut wire, &mut producer));
-    // Begun, decided, over; the last of which nobody waits for.
+    // Three records per transaction: ongoing, prepared and complete. No request waits for the last.
     let records = records(&mut wire) - before.0;
     assert!(records.abs_diff(3 * ROUNDS) <= 1, "{records} records of the coordinator");
     let writes = (commit_log_writes(&broker) - before.1) / ROUNDS;
@@ -88,7 +88,7 @@ fn transact(wire: &mut Wire, producer: &mut BatchHeader) {
         let answer: ProduceResponse = wire.ask(12, &request);
         let mut errors = answer.responses[0].partition_responses.iter().map(|it| ErrorCode(it.error_code));
         let Some(error) = errors.find(|error| error.is_err()) else { break };
-        // The disk took a second for the markers before.
+        // The previous transaction's markers took the disk a second to write.
         assert!(error == ErrorCode::CONCURRENT_TRANSACTIONS && began.elapsed() < PATIENCE, "{error}");
     }
     let BatchHeader { producer_id, producer_epoch, .. } = *producer;

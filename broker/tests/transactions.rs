@@ -37,7 +37,7 @@ fn send(producer: &Producing, partition: i32, text: &str) {
     producer.send(record).map_err(|(error, _)| error).unwrap();
 }
 
-/// What is in a partition, by who reads it.
+/// Consumes a partition at the given isolation level.
 fn read(broker: &Broker, partition: &str, isolation: &str) -> String {
     let arguments = ["consume", "orders", "-p", partition, "-o", "beginning", "-e", "--isolation", isolation];
     broker.says(&arguments, "").replace('\n', " ").trim_end().to_owned()
@@ -76,12 +76,12 @@ fn transactions_are_whole_for_readers_of_committed_records() {
     assert_eq!(read(&broker, "0", "read_committed"), "a");
     assert_eq!(read(&broker, "0", "read_uncommitted"), "a never");
 
-    // Another producer of the same name: what the first one has open is aborted, and it hears of it.
+    // A second producer with the same transactional id aborts the first one's open transaction and fences it.
     first.begin_transaction().unwrap();
     send(&first, 0, "late");
     first.flush(PATIENCE).unwrap();
     let second = producer(&broker, "billing");
-    assert!(first.commit_transaction(PATIENCE).is_err(), "it was replaced");
+    assert!(first.commit_transaction(PATIENCE).is_err(), "the first producer is fenced");
     second.begin_transaction().unwrap();
     send(&second, 0, "c");
     second.commit_transaction(PATIENCE).unwrap();
@@ -104,12 +104,12 @@ fn operators_find_and_end_transactions() {
     broker.says(&["produce", "orders"], "b\n");
     let began = Instant::now();
     while read(&broker, "0", "read_committed") != "b" {
-        assert!(began.elapsed() < PATIENCE, "readers are held up");
+        assert!(began.elapsed() < PATIENCE, "read_committed consumers are still blocked");
         thread::sleep(Duration::from_millis(20));
     }
-    assert!(stuck.commit_transaction(PATIENCE).is_err(), "it was shut out");
+    assert!(stuck.commit_transaction(PATIENCE).is_err(), "the producer is fenced");
 
-    // The topic that knew of it is gone: nobody will end it.
+    // With `__transaction_state` deleted, no coordinator will ever end this transaction.
     let lost = producer(&broker, "lost");
     lost.begin_transaction().unwrap();
     send(&lost, 0, "c");
@@ -150,9 +150,9 @@ fn transactions_that_end_during_the_search_do_not_hang() {
     assert!(listed.iter().all(|it| it.lines().count() == 1), "{listed:?}");
 }
 
-/// What version 0.1.0 left of a client with AddPartitionsToTxn 5 and EndTxn 4: no marker was written. `shop` committed
-/// three transactions in `orders` over two epochs, two of them with offsets of `billing`, and aborted one in `aborted`.
-/// `unsure` committed, aborted and committed in `mixed`.
+/// A fixture that version 0.1.0 left after a client used AddPartitionsToTxn 5 and EndTxn 4: no marker was
+/// written. `shop` committed three transactions in `orders` over two epochs, two of them with offsets of
+/// `billing`, and aborted one in `aborted`. `unsure` committed, aborted and committed in `mixed`.
 fn with_refused_markers() -> Broker {
     let folder = Folder::new("transactions-hanging");
     let packed = include_bytes!("fixtures/refused-markers.tar.zst");

@@ -80,7 +80,7 @@ def stuck_core():
             time.sleep(SIGNS_EVERY_S)
             systemd.forget()
             assert not systemd.hears("WATCHDOG=1", 4 * SIGNS_EVERY_S), "a stuck core is hidden"
-            assert get(f"{broker.http}/livez") == (503, "core 1 does not answer\n")
+            assert get(f"{broker.http}/livez") == (503, "core 1 does not respond\n")
             began = time.monotonic()
             _, metrics = get(f"{broker.http}/metrics")
             # The alert MillstreamCoreStuck counts on this.

@@ -1,4 +1,5 @@
-//! Every API of Kafka 4.4: key, name, stable versions, where the compact encoding begins, and who answers it.
+//! Every API of Kafka 4.4: key, name, stable versions, first flexible version, and the listener type that
+//! serves it.
 
 use std::fmt;
 
@@ -12,12 +13,12 @@ impl ApiKey {
         self as i16
     }
 
-    /// Kafka's name for it, as in `Produce`.
+    /// Kafka's name for the API, such as `Produce`.
     pub fn name(self) -> &'static str {
         self.row().name
     }
 
-    /// Oldest and newest stable version that Kafka 4.4 answers.
+    /// The oldest and newest stable version that Kafka 4.4 supports.
     pub fn versions(self) -> (i16, i16) {
         let row = self.row();
         (row.min, row.max)
@@ -28,8 +29,9 @@ impl ApiKey {
         (min..=max).contains(&version)
     }
 
-    /// What ApiVersions says.
-    /// Kafka: Produce is advertised from 0, which old librdkafka needs to see, and 0-2 are refused all the same.
+    /// The version range advertised in ApiVersions.
+    /// Kafka: Produce is advertised from version 0, because old librdkafka requires that, but versions 0-2
+    /// are still rejected.
     pub fn advertised_versions(self) -> (i16, i16) {
         match self {
             Self::Produce => (0, self.row().max),
@@ -46,13 +48,14 @@ impl ApiKey {
         self.flexible_from().is_some_and(|from| version >= from)
     }
 
-    /// The RequestHeader version of a request, also for versions newer than ours: ApiVersions must be answered for those.
+    /// The RequestHeader version of a request. Also defined for versions newer than ours, since ApiVersions
+    /// must respond to those.
     pub fn request_header_version(self, version: i16) -> i16 {
         if self.is_flexible(version) { 2 } else { 1 }
     }
 
-    /// Kafka: a client that does not know our versions yet must be able to read the answer to ApiVersions, so it never gets
-    /// a flexible header.
+    /// Kafka: the ApiVersions response never has a flexible header, because a client must parse it before it
+    /// knows our versions.
     pub fn response_header_version(self, version: i16) -> i16 {
         if self != Self::ApiVersions && self.is_flexible(version) { 1 } else { 0 }
     }
@@ -98,7 +101,7 @@ struct Row {
     listener: Listener,
 }
 
-// One line gives both the variant and the row of the table.
+// Each line defines both the enum variant and its table row.
 macro_rules! api_keys {
     ($($name:ident = $key:literal, $min:literal - $max:literal, $flexible:expr, $listener:ident;)*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

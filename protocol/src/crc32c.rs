@@ -1,4 +1,5 @@
-//! CRC-32C, the checksum of every record batch. One function, so that the crate behind it can change in one place.
+//! CRC-32C, the checksum of every record batch. Wrapped so that the underlying crate can be replaced in one
+//! place.
 
 /// CRC-32C (Castagnoli) of `bytes`.
 pub fn crc32c(bytes: &[u8]) -> u32 {
@@ -11,7 +12,7 @@ mod tests {
     fn agrees_with_another_implementation() {
         assert_eq!(super::crc32c(b"123456789"), 0xe306_9283);
         let bytes: Vec<u8> = (0..70_000u32).map(|i| (i.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
-        // Every short length at every alignment: the fast paths differ by both.
+        // Test every short length at every alignment, since the fast paths depend on both.
         for start in 0..17 {
             for len in 0..600 {
                 let part = &bytes[start..start + len];

@@ -1,8 +1,8 @@
-//! Every error code of Kafka 4.4: number, name, and whether a client may simply try again.
+//! Every error code of Kafka 4.4: number, name, and whether it is retriable.
 
 use std::fmt;
 
-/// An error as it travels. Any number is legal: newer peers know codes that we do not.
+/// An error code on the wire. Any number is valid, since newer peers use codes that we do not know.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ErrorCode(pub i16);
 
@@ -15,7 +15,7 @@ impl ErrorCode {
         !self.is_none()
     }
 
-    /// Kafka's name for it, or `None` for a number Kafka 4.4 does not know.
+    /// Kafka's name for the code, or `None` if Kafka 4.4 does not define it.
     pub fn known_name(self) -> Option<&'static str> {
         self.known().map(|known| known.1)
     }
@@ -24,7 +24,7 @@ impl ErrorCode {
         self.known_name().unwrap_or("UNKNOWN_ERROR_CODE")
     }
 
-    /// Kafka's clients retry these by themselves.
+    /// Whether Kafka's clients retry this error automatically.
     pub fn is_retriable(self) -> bool {
         self.known().is_some_and(|known| known.2)
     }
@@ -64,7 +64,7 @@ impl From<ErrorCode> for i16 {
 
 type Known = (i16, &'static str, bool);
 
-// One line gives both the constant and the row of the table.
+// Each line defines both the constant and its table row.
 macro_rules! error_codes {
     ($($name:ident = $code:literal, $retriable:literal;)*) => {
         impl ErrorCode {

@@ -1,11 +1,13 @@
-//! Fetch (1), versions 4-18, without an allocation for a topic or partition and without a copy of records.
+//! Fetch (1), versions 4-18. A hand-written codec with no allocation per topic or partition and no copying of
+//! records.
 //!
-//! A request is checked once, as a whole, and then walked where it lies. A response is a list of byte slices: what this module wrote,
-//! cut where the records of a partition belong, and between the cuts the records as the log holds them.
-//! Followers and consumers walk a response as brokers walk a request.
-//! 5: log start offset.  7: sessions (KIP-227).  9: current leader epoch.  11: racks (KIP-392).  12: flexible, diverging epochs.
-//! 13: topic ids (KIP-516).  15: replica state (KIP-903).  16: where the leader is (KIP-951).  17: directory ids.
-//! 18: the follower's high watermark (KIP-1166).
+//! A request is validated once and then iterated in place. A response is written as a list of byte slices:
+//! the encoded fields, interleaved with each partition's records as the log holds them. Followers and
+//! consumers read a response in place, as brokers read a request.
+//!
+//! Changes by version: 5 log start offset; 7 sessions (KIP-227); 9 current leader epoch; 11 racks (KIP-392);
+//! 12 flexible, diverging epochs; 13 topic ids (KIP-516); 15 replica state (KIP-903); 16 leader endpoints
+//! (KIP-951); 17 directory ids; 18 the follower's high watermark (KIP-1166).
 
 mod answered;
 mod request;

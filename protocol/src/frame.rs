@@ -1,6 +1,7 @@
-//! What surrounds a message on a connection: a length, then a header, then the message.
+//! Message framing on a connection: a length prefix, then a header, then the message.
 //!
-//! The header's version follows from the message's, so it can be read before anything else is known about the message.
+//! The header version is derived from the API key and version, so the header can be read without knowing
+//! anything else about the message.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -13,7 +14,8 @@ use crate::primitives::{DecodeError, EncodeError, Reader, Writer};
 
 pub const LENGTH_BYTES: usize = 4;
 
-/// Why a connection cannot go on: where the next frame would begin is unknown, or nothing may be kept waiting for it.
+/// An unusable length prefix. The connection must be closed: either the next frame boundary is unknown, or
+/// the frame is too large to buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameError {
     Negative(i32),
@@ -23,9 +25,9 @@ pub enum FrameError {
 impl fmt::Display for FrameError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Negative(length) => write!(f, "a frame of {length} bytes"),
+            Self::Negative(length) => write!(f, "invalid frame length of {length} bytes"),
             Self::TooLarge { bytes, bytes_max } => {
-                write!(f, "a frame of {bytes} bytes, of {bytes_max} at most")
+                write!(f, "a frame of {bytes} bytes exceeds the limit of {bytes_max}")
             }
         }
     }
@@ -33,7 +35,8 @@ impl fmt::Display for FrameError {
 
 impl std::error::Error for FrameError {}
 
-/// How many bytes follow the length prefix. To be asked before room is made for them.
+/// Validates a length prefix and returns the number of bytes after it. Call this before allocating for the
+/// frame.
 pub fn frame_len(prefix: [u8; LENGTH_BYTES], bytes_max: usize) -> Result<usize, FrameError> {
     let length = i32::from_be_bytes(prefix);
     match usize::try_from(length) {
@@ -47,13 +50,13 @@ pub fn frame_len(prefix: [u8; LENGTH_BYTES], bytes_max: usize) -> Result<usize, 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHead<'a> {
     pub key: ApiKey,
-    /// As the client says. Whether there is such a version, and whether it is served here, is not looked at.
+    /// The version that the client sent; not checked against the supported versions.
     pub version: i16,
     pub correlation_id: i32,
     pub client_id: Option<Cow<'a, str>>,
 }
 
-/// Why the header of a request cannot be read. Kafka closes the connection without an answer.
+/// Why a request header cannot be read. Kafka closes the connection without a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HeadError {
     UnknownApi { key: i16, version: i16 },
@@ -63,8 +66,8 @@ pub enum HeadError {
 impl fmt::Display for HeadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::UnknownApi { key, version } => write!(f, "there is no API {key} (version {version})"),
-            Self::Malformed(error) => write!(f, "a malformed request header: {error}"),
+            Self::UnknownApi { key, version } => write!(f, "unknown API key {key} (version {version})"),
+            Self::Malformed(error) => write!(f, "malformed request header: {error}"),
         }
     }
 }
@@ -78,8 +81,9 @@ impl From<DecodeError> for HeadError {
 }
 
 impl<'a> RequestHead<'a> {
-    /// Reads the header; the message follows.
-    /// Kafka: the client id keeps its classic length in flexible headers, so that every version can be read that far.
+    /// Reads the header, leaving the reader at the start of the message.
+    /// Kafka: the client id keeps its classic (non-compact) length in flexible headers, so that any version
+    /// can be parsed up to that field.
     pub fn decode(r: &mut Reader<'a>) -> Result<Self, HeadError> {
         let (key, version) = (r.i16()?, r.i16()?);
         let key = ApiKey::from_i16(key).ok_or(HeadError::UnknownApi { key, version })?;
@@ -102,7 +106,7 @@ impl<'a> RequestHead<'a> {
         Ok(())
     }
 
-    /// The whole frame of a request.
+    /// Encodes a complete request frame.
     pub fn frame<M: Message>(&self, request: &M) -> Result<Bytes, EncodeError> {
         debug_assert_eq!(M::KEY, Some(self.key.as_i16()));
         let mut w = Writer::new();
@@ -114,7 +118,7 @@ impl<'a> RequestHead<'a> {
     }
 }
 
-/// Reads the header of a response, which says no more than which request it answers.
+/// Reads a response header and returns its correlation id.
 pub fn decode_response_head(r: &mut Reader<'_>, key: ApiKey, version: i16) -> Result<i32, DecodeError> {
     let correlation_id = r.i32()?;
     if key.response_header_version(version) >= 1 {
@@ -130,7 +134,7 @@ pub fn encode_response_head(w: &mut Writer, key: ApiKey, version: i16, correlati
     }
 }
 
-/// The whole frame of a response.
+/// Encodes a complete response frame.
 pub fn response_frame<M: Message>(
     key: ApiKey,
     version: i16,
@@ -146,20 +150,20 @@ pub fn response_frame<M: Message>(
     Ok(w.into_bytes())
 }
 
-/// Where a frame begins in a writer.
-#[must_use = "the frame has its length after end_frame"]
+/// The position at which a frame starts in a writer.
+#[must_use = "pass this to end_frame to write the frame's length"]
 #[derive(Debug)]
 pub struct FrameStart(usize);
 
-/// Makes room for the length of the frame that is written next.
+/// Reserves space for the length prefix of the frame that is written next.
 pub fn begin_frame(w: &mut Writer) -> FrameStart {
     let start = FrameStart(w.len());
     w.i32(0);
     start
 }
 
-/// Fills in the length, of what was written since and of `bytes_elsewhere`: parts of the frame that are sent from where
-/// they lie.
+/// Fills in the length prefix. It covers the bytes written since `begin_frame` plus `external_bytes`: parts
+/// of the frame that are sent from other buffers.
 pub fn end_frame(w: &mut Writer, start: FrameStart, bytes_elsewhere: usize) -> Result<(), EncodeError> {
     let FrameStart(at) = start;
     let bytes = w.len() - at - LENGTH_BYTES + bytes_elsewhere;

@@ -1,24 +1,25 @@
-//! Identifiers with a text form of their own.
+//! Kafka's UUID type and its text form.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// 16 bytes that name a topic, a directory, a cluster or a member. Written as Kafka writes them: base64, URL alphabet, no padding.
+/// The 16-byte id of a topic, directory, cluster or member. Formatted as in Kafka: URL-safe base64 without
+/// padding.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Uuid(pub [u8; 16]);
 
 impl Uuid {
-    /// "None" wherever a topic or directory may be unknown.
+    /// Means "none" wherever a topic or directory may be unknown.
     pub const ZERO: Self = Self([0; 16]);
-    /// The metadata topic's id; as a directory, the one that was lost.
+    /// The id of the metadata topic. As a directory id, it means a lost directory.
     pub const ONE: Self = Self::from_u64_pair(0, 1);
 
     pub const fn from_u64_pair(high: u64, low: u64) -> Self {
         Self((((high as u128) << 64) | low as u128).to_be_bytes())
     }
 
-    /// A version 4 UUID from 128 random bits. Never one of the reserved ids, and its text never starts with `-`,
-    /// which tools would take for an option.
+    /// Creates a version 4 UUID from 128 random bits. It is never a reserved id, and its text never starts
+    /// with `-`, which tools would mistake for an option.
     pub const fn from_random(mut bytes: [u8; 16]) -> Self {
         bytes[6] = bytes[6] & 0x0f | 0x40;
         bytes[8] = bytes[8] & 0x3f | 0x80;

@@ -1,4 +1,5 @@
-//! What an answer of Produce and Fetch tells a client that asked the wrong broker (KIP-951): who leads, and where that is.
+//! Leader hints in Produce and Fetch responses (KIP-951): the current leader and its endpoint, for a client
+//! that contacted the wrong broker.
 
 use crate::primitives::{EncodeError, Writer};
 
@@ -24,7 +25,7 @@ impl CurrentLeader {
     }
 }
 
-/// The tagged fields that close an answer: none, or tag 0 with the endpoints.
+/// Writes the tagged fields at the end of a response: none, or tag 0 with the endpoints.
 pub(crate) fn write_node_endpoints(
     w: &mut Writer,
     endpoints: &[NodeEndpoint<'_>],

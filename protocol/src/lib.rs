@@ -1,9 +1,9 @@
-//! Kafka on the wire, as values. Pure: no I/O, no async, no clock.
+//! Kafka's wire protocol as plain values: no I/O, no async, no clock.
 //!
-//! Start with `frame::RequestHead`, which says what a frame holds; `messages`, one generated type per message, all of them
-//! a `messages::Message`; `primitives::{Reader, Writer}`, which they are read from and written to; and
-//! `records::batch::BatchView`, the form of records on the wire and on disk. `produce` and `fetch` are those two APIs by hand, for
-//! brokers. `api_key` and `error_code` are Kafka's tables.
+//! Start with `frame::RequestHead`, which identifies a frame's content; `messages`, with one generated
+//! `messages::Message` type per message; `primitives::{Reader, Writer}`, which decode and encode them; and
+//! `records::batch::BatchView`, the record format on the wire and on disk. `produce` and `fetch` are
+//! hand-written codecs for those two APIs, for brokers. `api_key` and `error_code` are Kafka's tables.
 
 pub mod api_key;
 pub mod crc32c;

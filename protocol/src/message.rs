@@ -1,4 +1,4 @@
-//! What every generated message can do.
+//! The trait that every generated message implements.
 
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
@@ -7,23 +7,23 @@ use bytes::Bytes;
 
 use crate::primitives::{DecodeError, EncodeError, Reader, Writer};
 
-/// A message in all of its versions. `Default` gives Kafka's default for every field.
+/// A message in all of its versions. `Default` sets every field to Kafka's default.
 pub trait Message: Clone + Debug + Default + PartialEq {
     const NAME: &'static str;
-    /// The API of a request or response, the type of a metadata or coordinator record.
+    /// The API key of a request or response, or the type of a metadata or coordinator record.
     const KEY: Option<i16>;
     const VERSIONS: RangeInclusive<i16>;
     /// First version with compact lengths and tagged fields.
     const FLEXIBLE_FROM: Option<i16>;
 
-    /// Reads the message and leaves what follows it. Unknown tagged fields are skipped.
+    /// Reads the message, leaving any later bytes in the reader. Unknown tagged fields are skipped.
     fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError>;
 
-    /// Writes the message after what was written before. A field that this version lacks must have its default, unless
-    /// Kafka marks it as one that may be lost.
+    /// Appends the message to the writer. A field that this version lacks must have its default, unless Kafka
+    /// marks it `ignorable`.
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError>;
 
-    /// Kafka: bytes after the message are no error.
+    /// Kafka: trailing bytes after the message are ignored.
     fn from_bytes(bytes: &[u8], version: i16) -> Result<Self, DecodeError> {
         Self::decode(&mut Reader::new(bytes), version)
     }
@@ -44,7 +44,7 @@ pub(crate) fn check_encodable<M: Message>(version: i16) -> Result<(), EncodeErro
     if M::VERSIONS.contains(&version) { Ok(()) } else { Err(EncodeError::Version { message, version }) }
 }
 
-/// Complains about a field that says something in a version that has no place for it.
+/// Fails if a field has a non-default value in a version that lacks the field.
 pub(crate) fn no_such_field(is_set: bool, field: &'static str, version: i16) -> Result<(), EncodeError> {
     if is_set { Err(EncodeError::NoSuchField { field, version }) } else { Ok(()) }
 }
@@ -53,7 +53,7 @@ pub(crate) fn not_null(is_null: bool, field: &'static str, version: i16) -> Resu
     if is_null { Err(EncodeError::Null { field, version }) } else { Ok(()) }
 }
 
-/// What generated files are made of.
+/// The imports of the generated files.
 pub(crate) mod parts {
     pub(crate) use std::ops::RangeInclusive;
 

@@ -1,4 +1,5 @@
-//! Which partition a key or a coordinator's id belongs to. Clients and brokers of every maker must agree on it.
+//! Maps record keys, group ids and transactional ids to partitions. All client and broker implementations
+//! must agree on this mapping.
 
 /// The hash of record keys: murmur2, 32 bits, with the seed that Kafka's clients use.
 pub fn murmur2(bytes: &[u8]) -> i32 {
@@ -19,16 +20,16 @@ pub fn murmur2(bytes: &[u8]) -> i32 {
     (hash ^ hash >> 15) as i32
 }
 
-/// Where a record with this key goes, of `partitions` partitions.
+/// The partition for a record with this key, in a topic with `partitions` partitions.
 pub fn partition_of_key(key: &[u8], partitions: i32) -> i32 {
-    assert!(partitions > 0, "a topic has partitions");
+    assert!(partitions > 0, "the partition count must be positive");
     (murmur2(key) & i32::MAX) % partitions
 }
 
-/// Which partition of an internal topic keeps a group or a transactional id: Java's hash of a string.
+/// The partition of the internal topic that stores a group or transactional id, based on Java's string hash.
 pub fn partition_of_coordinator(id: &str, partitions: i32) -> i32 {
-    assert!(partitions > 0, "a topic has partitions");
-    // Kafka: the one number without a positive counterpart counts as 0.
+    assert!(partitions > 0, "the partition count must be positive");
+    // Kafka: `i32::MIN`, which has no absolute value, maps to 0.
     java_hash(id).checked_abs().unwrap_or(0) % partitions
 }
 
@@ -41,7 +42,8 @@ pub fn java_hash(text: &str) -> i32 {
 mod tests {
     use super::*;
 
-    /// Of Apache Kafka 4.3.1: text in hex, Java hash, coordinator partition of 50, murmur2, key partition of 1, 3, 12 and 1000.
+    /// Recorded from Apache Kafka 4.3.1. Columns: text in hex, Java hash, coordinator partition out of 50,
+    /// murmur2, key partition out of 1, 3, 12 and 1000.
     const HASHES: &str = include_str!("../tests/batches/hashes.tsv");
 
     #[test]

@@ -1,7 +1,7 @@
-//! The alphabet of the protocol: integers, varints, strings, bytes, arrays, tagged fields.
+//! The protocol's primitive types: integers, varints, strings, bytes, arrays and tagged fields.
 //!
-//! Every string, byte field and array has two encodings of its length: the classic one (16 or 32 bits) and the compact one
-//! (an unsigned varint holding the length plus one). `flexible` picks the compact one.
+//! The length of a string, byte field or array has two encodings: classic (16 or 32 bits) and compact (an
+//! unsigned varint holding the length plus one). `flexible` selects the compact one.
 
 mod reader;
 mod writer;
@@ -11,22 +11,22 @@ pub use writer::Writer;
 
 use std::fmt;
 
-/// No string on the wire is longer, whatever its encoding.
+/// The maximum length of a string on the wire, in either encoding.
 pub const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
-/// Why bytes are not a message.
+/// Why a message cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// The bytes end before the value does, or a length says so.
+    /// The input ends inside a value, or a length exceeds the remaining input.
     Short,
-    /// A varint goes on after its last possible byte.
+    /// A varint exceeds its maximum length.
     Varint,
-    /// Null where a value must be.
+    /// A non-nullable field is null.
     Null,
-    /// A string longer than any string may be.
+    /// A string is longer than [`STRING_BYTES_MAX`].
     TooLong,
-    /// What the bytes describe needs more memory than a message of this size may ask for.
+    /// Decoding needs more memory than the budget for a message of this size.
     TooHeavy,
     /// There is no such version of this message.
     Version,
@@ -35,27 +35,28 @@ pub enum DecodeError {
 impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Short => "the message ends too early",
+            Self::Short => "the message is truncated",
             Self::Varint => "a varint is too long",
-            Self::Null => "null where a value must be",
+            Self::Null => "a non-nullable field is null",
             Self::TooLong => "a string is longer than 32767 bytes",
-            Self::TooHeavy => "the message asks for too much memory",
-            Self::Version => "no such version of the message",
+            Self::TooHeavy => "decoding the message needs too much memory",
+            Self::Version => "unsupported message version",
         })
     }
 }
 
 impl std::error::Error for DecodeError {}
 
-/// Why a value cannot be said in a version. Always our own mistake, or a peer that is too old for what we have to say.
+/// Why a value cannot be encoded in a version. The cause is always a bug here, or a peer that is too old for
+/// the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum EncodeError {
-    /// The field has a value that matters, and this version has no such field.
+    /// A non-ignorable field is set, but this version lacks it.
     NoSuchField { field: &'static str, version: i16 },
-    /// The field is null, and may not be in this version.
+    /// The field is null, but not nullable in this version.
     Null { field: &'static str, version: i16 },
-    /// A string, byte field or array is longer than its length field can say.
+    /// A string, byte field or array is too long for its length field.
     TooLong,
     /// There is no such version of this message.
     Version { message: &'static str, version: i16 },

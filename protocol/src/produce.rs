@@ -1,8 +1,9 @@
-//! Produce (0), versions 3-13, without an allocation for a topic or partition.
+//! Produce (0), versions 3-13. A hand-written codec with no allocation per topic or partition.
 //!
-//! A request is checked once, as a whole, and then walked where it lies; the record bytes of a partition are a range of the body.
-//! 5: log start offset.  7: zstd.  8: errors of single records (KIP-467).  9: flexible.  10: where the leader is (KIP-951).
-//! 13: topic ids.
+//! A request is validated once and then iterated in place; a partition's records are a range of the body.
+//!
+//! Changes by version: 5 log start offset; 7 zstd; 8 per-record errors (KIP-467); 9 flexible; 10 leader hints
+//! (KIP-951); 13 topic ids.
 
 mod request;
 mod response;

@@ -1,4 +1,4 @@
-//! Record batches, version 2: what producers send, logs keep and consumers get, byte for byte the same.
+//! Record batches of magic 2. Producers, logs and consumers all use the same bytes.
 //!
 //! ```text
 //!  0  base offset             i64   stamped by the leader    \
@@ -17,12 +17,14 @@
 //! 61  records, together compressed by the codec
 //! ```
 //!
-//! A record is a varint length, attributes (unused), timestamp and offset as varint deltas, key, value and headers.
-//! `batch` views and stamps a batch where it lies, `record` walks its records, `outline` does so without holding them,
-//! `skim` without looking at each, `compression` unpacks them within a limit,
-//! `builder` makes batches, `control` reads and writes what control batches hold, `aborted` leaves out what transactions took back, and
-//! `produced` judges what a client sent.
-//! Magic 0 and 1 are refused where they are sent, and read where they are stored: `old`.
+//! A record is a varint length, attributes (unused), timestamp and offset as varint deltas, key, value and
+//! headers.
+//!
+//! `batch` views and stamps a batch in place, and `record` iterates over its records. `outline` iterates
+//! without holding the records in memory, and `skim` summarizes them in one fast pass. `compression`
+//! decompresses within a limit, `builder` builds batches, `control` reads and writes control records,
+//! `aborted` filters out aborted transactions, and `produced` validates batches from clients. Magic 0 and 1
+//! are rejected in requests but can be read from logs; see `legacy`.
 
 pub mod aborted;
 pub mod batch;

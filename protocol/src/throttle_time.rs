@@ -1,6 +1,7 @@
-//! ThrottleTimeMs: where an answer says how long its client is to wait, and how to say so when the answer is a frame already.
+//! Reads and sets `ThrottleTimeMs` in a response that is already encoded as a frame.
 //!
-//! Most answers begin with it. The others are read and written anew, which only those pay for who have to wait anyway.
+//! Most responses start with the field. The others are decoded and re-encoded, a cost that only throttled
+//! clients pay.
 
 use bytes::{Bytes, BytesMut};
 
@@ -15,15 +16,16 @@ use crate::primitives::Reader;
 const CORRELATION_ID_BYTES: usize = 4;
 
 enum Place {
-    /// So many bytes into the frame.
+    /// At this byte offset in the frame.
     At(usize),
-    /// Behind what has no fixed length.
+    /// After variable-length fields.
     Behind,
-    /// This version has none.
+    /// This version has no such field.
     Nowhere,
 }
 
-/// What a whole frame, in pieces, says already; 0 where it would say so further behind.
+/// Reads the throttle time from the parts of a complete frame. Returns 0 unless the field is at a fixed
+/// offset.
 pub fn read(key: ApiKey, version: i16, parts: &[Bytes]) -> i32 {
     let Place::At(mut at) = place(key, version) else { return 0 };
     for part in parts {
@@ -35,7 +37,7 @@ pub fn read(key: ApiKey, version: i16, parts: &[Bytes]) -> i32 {
     0
 }
 
-/// Has a whole frame, in pieces, say it. Nothing happens if it has no place for it.
+/// Sets the throttle time in the parts of a complete frame. Does nothing if the response has no such field.
 pub fn write(key: ApiKey, version: i16, parts: &mut Vec<Bytes>, time_ms: i32) {
     match place(key, version) {
         Place::At(at) => replace(parts, at, time_ms),
@@ -80,13 +82,13 @@ fn place(key: ApiKey, version: i16) -> Place {
         | K::RenewDelegationToken
         | K::ExpireDelegationToken
         | K::DescribeDelegationToken => Place::Behind,
-        // After the error.
+        // After the error code.
         K::OffsetDelete => Place::At(head + 2),
         _ => Place::At(head),
     }
 }
 
-/// Puts another number there, without moving what is around it: that may be much, and others' too.
+/// Splices in a new value without copying or modifying the surrounding bytes, which may be large and shared.
 fn replace(parts: &mut Vec<Bytes>, mut at: usize, number: i32) {
     for index in 0..parts.len() {
         let part = &parts[index];
@@ -125,7 +127,7 @@ fn rewritten(key: ApiKey, version: i16, parts: &[Bytes], time_ms: i32) -> Option
     }
 }
 
-/// An answer that is said again.
+/// Re-encodes a response frame with a change.
 struct Said {
     key: ApiKey,
     version: i16,
@@ -145,15 +147,16 @@ mod tests {
     use super::*;
     use crate::messages::*;
 
-    /// Says it in every version of these answers, whole and in pieces, and looks whether that is what Kafka's format says.
+    /// Sets the throttle time in every version of these responses, as one part and as two, and compares with
+    /// the generated encoding.
     macro_rules! check {
         ($($message:ident)*) => {$(
             let key = ApiKey::from_i16($message::KEY.unwrap()).unwrap();
             let (min, max) = key.versions();
             for version in min..=max {
                 let frame = |throttle_time_ms| {
-                    let answer = $message { throttle_time_ms, ..Default::default() };
-                    response_frame(key, version, 7, &answer).unwrap()
+                    let response = $message { throttle_time_ms, ..Default::default() };
+                    response_frame(key, version, 7, &response).unwrap()
                 };
                 let expected = frame(0x0102_0304);
                 let head = LENGTH_BYTES + 4 + usize::from(key.response_header_version(version) >= 1);

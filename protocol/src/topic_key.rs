@@ -1,20 +1,20 @@
-//! How a request on the hot path names a topic.
+//! How Produce and Fetch messages identify a topic.
 
 use std::borrow::Cow;
 
 use crate::ids::Uuid;
 use crate::primitives::{DecodeError, Reader, Writer};
 
-/// By name in older versions and by id in newer ones, never by both.
+/// A topic name in older versions, a topic id in newer ones; never both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TopicKey<'a> {
-    /// As it was sent: at most 32767 bytes, and UTF-8 only by contract.
+    /// The name as sent: at most 32767 bytes, and not validated as UTF-8.
     Name(&'a [u8]),
     Id(Uuid),
 }
 
 impl<'a> TopicKey<'a> {
-    /// Kafka: what is not UTF-8 reads as U+FFFD.
+    /// Kafka: invalid UTF-8 is replaced with U+FFFD.
     pub fn name(&self) -> Option<Cow<'a, str>> {
         match self {
             Self::Name(name) => Some(String::from_utf8_lossy(name)),
@@ -42,7 +42,7 @@ impl<'a> TopicKey<'a> {
             Self::Id(id) if by_id => w.uuid(*id),
             Self::Name(name) if !by_id => {
                 let bytes = i16::try_from(name.len())
-                    .expect("a topic's name came from a request or from us, and is short");
+                    .expect("topic names come from a request or from the broker, so their length fits in an i16");
                 if flexible {
                     w.unsigned_varint(bytes as u32 + 1)
                 } else {
@@ -50,7 +50,7 @@ impl<'a> TopicKey<'a> {
                 }
                 w.raw(name);
             }
-            _ => panic!("an answer names its topics the way its version does: {self:?}, by id: {by_id}"),
+            _ => panic!("the topic key does not match the response version: {self:?}, by id: {by_id}"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Batches that Kafka made read here as they read there, and are made again byte for byte.
+//! Batches written by Kafka decode as they do in Kafka, and are rebuilt byte for byte.
 
 #![allow(clippy::unwrap_used)]
 
@@ -45,7 +45,7 @@ fn every_batch_is_made_again() {
             if row.codec == "none" {
                 assert_eq!(hex(&made), hex(batch.bytes()), "{}", row.name());
             } else {
-                // Compressed bytes differ from one library to the next; what they mean does not.
+                // Compressed bytes differ between libraries, so compare the decoded content.
                 assert_eq!(meaning(&view), meaning(&batch), "{}", row.name());
             }
         }
@@ -102,7 +102,7 @@ fn records_that_are_not_as_announced_are_refused() {
     assert_eq!(walk(&|b| b[22] = 5), Err(RecordError::BadCodec(5)));
 }
 
-/// As the facts tell it: see `batches.tsv`.
+/// Describes a batch in the JSON form of `batches.tsv`.
 fn describe(batch: &BatchView<'_>) -> Value {
     let mut decompressor = Decompressor::new();
     let records: Vec<Value> = batch
@@ -156,7 +156,7 @@ fn describe_record(batch: &BatchView<'_>, at: usize, record: &Record<'_>) -> Val
     Value::Object(told)
 }
 
-/// All but size, checksum and bytes.
+/// Describes a batch without its size and checksum, which depend on the compressor.
 fn meaning(batch: &BatchView<'_>) -> Value {
     let mut told = describe(batch);
     let fields = told.as_object_mut().unwrap();

@@ -1,4 +1,4 @@
-//! The checked-in message types are what the generator makes of the schemas.
+//! The checked-in message types match what the generator produces from the schemas.
 
 use std::path::Path;
 

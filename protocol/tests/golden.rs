@@ -1,4 +1,4 @@
-//! Every message reads and writes the bytes that Apache Kafka 4.4 writes, and means the same by them.
+//! Every message encodes to the same bytes and decodes to the same values as in Apache Kafka 4.4.
 
 #[path = "every_message/codec.rs"]
 mod codec;
@@ -26,7 +26,7 @@ fn the_oldest_and_newest_version_of_every_message_agree_with_kafka() {
 #[test]
 fn every_version_of_every_message_agrees_with_kafka() {
     let Some(vectors) = vectors::all() else {
-        return eprintln!("skipped: the full set of vectors is not here");
+        return eprintln!("skipped: the full set of vectors is not available");
     };
     let covered: BTreeSet<_> = vectors.iter().map(|v| (v.message.as_str(), v.version)).collect();
     let wanted = codec::MESSAGES.iter().flat_map(|codec| (codec.first..=codec.last).map(|v| (codec.name, v)));
@@ -61,32 +61,32 @@ fn check_one(vector: &Vector, siblings: &[&Vector]) -> Result<(), String> {
     }
     let written = value.encode(vector.version).map_err(|e| e.to_string())?;
     let expected = match vector.variant.as_str() {
-        // What nobody knows is not kept, and the rest is as it is in another vector.
+        // Unknown tags are dropped, so the result must equal another vector of the same version.
         "unknowntags" => {
             siblings.iter().any(|other| other.variant != "unknowntags" && other.bytes == written)
         }
         _ => written == vector.bytes,
     };
     if !expected {
-        return Err(format!("other bytes written: {written:02x?}"));
+        return Err(format!("re-encoded to different bytes: {written:02x?}"));
     }
     if !value.is_read_from(&written, vector.version) {
-        return Err("what was written reads as something else".to_owned());
+        return Err("the re-encoded bytes decode to a different value".to_owned());
     }
     if vector.variant == "default" && (codec.default)().encode(vector.version).as_deref() != Ok(&vector.bytes)
     {
-        return Err("other defaults".to_owned());
+        return Err("the defaults differ from Kafka's".to_owned());
     }
     if let Some(json) = &vector.json {
         Shown::parse(&format!("{value:?}")).compare(json, "")?;
     }
     let followed = [vector.bytes.as_slice(), b"and more"].concat();
     if !value.is_read_from(&followed, vector.version) {
-        return Err("bytes after the message disturb it".to_owned());
+        return Err("trailing bytes change the decoded value".to_owned());
     }
     for len in 0..vector.bytes.len() {
         if (codec.accepts)(&mut Reader::new(&vector.bytes[..len]), vector.version).is_ok() {
-            return Err(format!("the first {len} bytes are taken for the whole message"));
+            return Err(format!("the first {len} bytes are accepted as a complete message"));
         }
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! Bytes that nobody meant well. No decoder panics, and none allocates more than its message pays for: 64 KiB and 16 bytes a
-//! byte, the budget that `Reader::new` gives. The bound is exact, because every allocation is charged before it is made.
+//! Hostile input. No decoder panics or allocates more than the budget of `Reader::new`: 64 KiB plus 16 bytes
+//! per input byte. The bound is exact, because every allocation is charged before it is made.
 
 #[path = "every_message/codec.rs"]
 mod codec;
@@ -21,7 +21,7 @@ use protocol::primitives::{DecodeError, Reader, Writer};
 const MUTATIONS: usize = 100_000;
 const SEED: u64 = 20_261_121;
 
-/// The system's allocator, with an account of what each thread holds.
+/// The system allocator, with per-thread accounting of allocated bytes.
 struct Counting;
 
 thread_local! {
@@ -30,15 +30,15 @@ thread_local! {
 }
 
 fn account(bytes: isize) {
-    // A thread on its way out has no account any more.
+    // An exiting thread's counters may already be destroyed.
     let _ = HELD.try_with(|held| {
         held.set(held.get() + bytes);
         PEAK.with(|peak| peak.set(peak.get().max(held.get())));
     });
 }
 
-// SAFETY: every call is passed on unchanged; the account itself allocates nothing.
-#[expect(unsafe_code, reason = "an allocator cannot be written without")]
+// SAFETY: every call is forwarded unchanged, and the accounting does not allocate.
+#[expect(unsafe_code, reason = "GlobalAlloc is an unsafe trait")]
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         account(layout.size() as isize);
@@ -54,7 +54,7 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// The most that was held at once during `work`, beyond what was held before.
+/// Runs `work` and returns its peak allocation, above the level at its start.
 fn peak_of<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let before = HELD.get();
     PEAK.set(before);
@@ -82,7 +82,7 @@ fn no_mutation_of_a_message_panics_or_takes_more_memory_than_it_pays_for() {
         let codec = codec::find(&vector.message);
         let mut bytes = vector.bytes.clone();
         mutate(&mut bytes, &mut dice);
-        // Now and then as another version: peers disagree about it, too.
+        // Sometimes decode as another version, since a peer may send the wrong one.
         let versions = (codec.last - codec.first + 1) as usize;
         let other = codec.first + dice.below(versions) as i16;
         let version = if dice.below(8) == 0 { other } else { vector.version };
@@ -91,8 +91,8 @@ fn no_mutation_of_a_message_panics_or_takes_more_memory_than_it_pays_for() {
         worst = worst.max(peak);
         assert!(peak <= bound(&bytes), "{} {version}: {peak} bytes for {bytes:02x?}", codec.name);
     }
-    assert!(accepted > MUTATIONS / 10, "only {accepted} mutations were accepted: they no longer reach deep");
-    assert!(worst > 1000, "the account no longer counts");
+    assert!(accepted > MUTATIONS / 10, "only {accepted} mutations were accepted: they no longer exercise the decoders deeply");
+    assert!(worst > 1000, "allocation accounting is not working");
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn no_noise_panics_any_decoder_of_any_version() {
         for version in codec.first..=codec.last {
             for _ in 0..20 {
                 let len = dice.below(200);
-                // Small bytes make small lengths, and small lengths lead further in.
+                // Small byte values encode small lengths, which let decoding get further.
                 let limit = [3, 40, 256][dice.below(3)];
                 let bytes: Vec<u8> = (0..len).map(|_| dice.below(limit) as u8).collect();
                 let (_, peak) = peak_of(|| (codec.accepts)(&mut Reader::new(&bytes), version));
@@ -122,7 +122,7 @@ fn no_mutation_of_a_request_frame_panics() {
         let key = codec::find(&vector.message).key.expect("a request has a key");
         let mut frame = [key.to_be_bytes(), vector.version.to_be_bytes()].concat();
         frame.extend(b"\0\0\0\x07\0\x08client-1");
-        let key = protocol::api_key::ApiKey::from_i16(key).expect("an API of ours");
+        let key = protocol::api_key::ApiKey::from_i16(key).expect("a known API key");
         if key.request_header_version(vector.version) == 2 {
             frame.push(0);
         }
@@ -139,7 +139,7 @@ fn lengths_beyond_the_message_cost_nothing() {
         assert_eq!(peak, 0);
     };
     for lie in [0x7fff_ffff_u32, 0x7fff_fffe, 0x00ff_ffff, 1000] {
-        // Topics of a classic, then of a compact encoding.
+        // The topic count, first in the classic and then in the compact encoding.
         let classic = lie.to_be_bytes();
         let (result, peak) = peak_of(|| MetadataRequest::from_bytes(&classic, 1).map(drop));
         refused(result, peak);
@@ -150,7 +150,7 @@ fn lengths_beyond_the_message_cost_nothing() {
         let (result, peak) = peak_of(|| MetadataRequest::from_bytes(&compact, 12).map(drop));
         refused(result, peak);
     }
-    // A topic of 32,767 bytes, and records of 2 GiB.
+    // A declared topic name of 32,767 bytes, and declared records of 2 GiB.
     let name = [0, 0, 0, 1, 0x7f, 0xff, b'x'];
     assert_eq!(decode_within_bounds::<MetadataRequest>(&name, 1).unwrap_err(), DecodeError::Short);
     let mut w = Writer::new();
@@ -171,7 +171,7 @@ fn tagged_fields_without_end_are_refused_or_end_with_the_message() {
     let negative = with_tags(&[0xff, 0xff, 0xff, 0xff, 0x0f]);
     assert_eq!(decode_within_bounds::<MetadataRequest>(&negative, 12), Ok(MetadataRequest::default()));
 
-    // The same tag a thousand times, out of order with others: legal, the last one counts.
+    // Repeating a tag a thousand times, out of order with others, is valid; the last value wins.
     let request = FetchRequest::default().to_bytes(12).unwrap();
     let mut w = Writer::append_to(request[..request.len() - 1].to_vec());
     w.unsigned_varint(3000);
@@ -188,7 +188,7 @@ fn tagged_fields_without_end_are_refused_or_end_with_the_message() {
 
 #[test]
 fn a_message_of_tiny_elements_is_too_heavy() {
-    // An empty string is one byte here and 24 in memory.
+    // An empty string is 1 byte on the wire and 24 in memory.
     let keys = 1_000_000;
     let mut w = Writer::new();
     w.i8(0);
@@ -198,7 +198,7 @@ fn a_message_of_tiny_elements_is_too_heavy() {
     let result = decode_within_bounds::<FindCoordinatorRequest>(w.written(), 4);
     assert_eq!(result.unwrap_err(), DecodeError::TooHeavy);
 
-    // The same by way of many small arrays, each of which may be afforded.
+    // The same with many small arrays, each of which fits the budget on its own.
     let mut w = Writer::new();
     let resources = 20_000;
     w.array_len(Some(resources), true).unwrap();

@@ -1,5 +1,5 @@
-//! Produce and Fetch by hand say and read exactly what the generated messages do, in every version, and allocate nothing for a topic or
-//! a partition.
+//! The hand-written Produce and Fetch codecs match the generated messages in every version, and allocate
+//! nothing per topic or partition.
 
 #![allow(clippy::unwrap_used)]
 
@@ -48,7 +48,7 @@ fn bytes_of_kafka_read_as_the_generated_messages_do() {
 fn responses_of_kafka_are_written_as_kafka_writes_them() {
     let mut seen = 0;
     for vector in vectors::all().unwrap_or_else(vectors::checked_in) {
-        // Unknown tags are nothing that we would say, and null records nothing that a broker does.
+        // We never write unknown tags, and no broker writes null records.
         if vector.variant == "unknowntags" || vector.variant.ends_with("null") {
             continue;
         }
@@ -144,10 +144,10 @@ fn damaged_bytes_are_judged_as_the_generated_messages_judge_them() {
             refused += usize::from(!is_good);
         }
     }
-    assert!(accepted > 10_000 && refused > 10_000, "{accepted} accepted, {refused} refused");
+    assert!(accepted > 10_000 && refused > 10_000, "{accepted} accepted, {refused} rejected");
 }
 
-/// Each version in turn.
+/// Cycles through the versions.
 fn version_of(mut versions: RangeInclusive<i16>, round: usize) -> i16 {
     versions.nth(round % versions.clone().count()).unwrap()
 }
@@ -250,7 +250,7 @@ fn a_response_allocates_no_more_for_more_partitions() {
     for round in 0..3 {
         slices.clear();
         let ((), cost) = cost_of(|| fetch_response(&mut writer, &records, &mut slices));
-        // Once the buffers have their size, two are left: what was written, and the count of who refers to it.
+        // After warm-up, two allocations remain: the encoded bytes and their reference count.
         assert!(round == 0 || cost.allocations <= 2, "{} allocations in round {round}", cost.allocations);
     }
     assert_eq!(slices.len(), 2 * TOPICS * PARTITIONS + 1);

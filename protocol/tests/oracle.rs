@@ -1,5 +1,5 @@
-//! What we write, the `kafka-protocol` crate reads and writes back as the same bytes, and the other way round. It only ever
-//! reads what was well-formed for us: it believes any length.
+//! Messages round-trip byte for byte between this crate and the `kafka-protocol` crate. That crate trusts any
+//! length, so it only gets input that we found well-formed.
 
 #[path = "every_message/codec.rs"]
 mod codec;
@@ -14,10 +14,11 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 use mutations::{Dice, mutate};
 use protocol::primitives::Reader;
 
-/// Mutations tried, to get at values that no vector holds.
+/// The number of mutations, which produce values that no vector contains.
 const MUTATIONS: usize = 200_000;
 
-/// Reads with the other crate and writes again; `None` if it does not know the version, or keeps other limits.
+/// Decodes and re-encodes with the other crate. Returns `None` if it does not know the version or has
+/// different limits.
 fn there_and_back(
     message: &str,
     key: Option<i16>,
@@ -84,7 +85,7 @@ fn another_implementation_reads_what_we_write_and_writes_what_we_read() {
                 mutate(&mut bytes, &mut dice);
             }
             let Ok(value) = (codec.decode)(&mut Reader::new(&bytes), vector.version) else { continue };
-            let ours = value.encode(vector.version).expect("what was read can be written");
+            let ours = value.encode(vector.version).expect("a decoded message can be encoded");
             let Some(theirs) = there_and_back(codec.name, codec.key, vector.version, &ours) else { continue };
             compared += 1;
             mutated += usize::from(round > 0);

@@ -1,4 +1,5 @@
-//! What clients send is refused for the same reasons as by Apache Kafka 4.3.1, or ends up in the log as the same bytes.
+//! Produced batches are rejected for the same reasons as in Apache Kafka 4.3.1, or are stored as the same
+//! bytes.
 
 #![allow(clippy::unwrap_used)]
 
@@ -12,7 +13,7 @@ use protocol::records::compression::{Codec, Decompressor};
 use protocol::records::produced::{RecordFault, Refusal, Rules, accept, only_batch};
 use rows::{Append, hex};
 
-/// Soon after the batches of the facts.
+/// Shortly after the timestamps of the recorded batches.
 const NOW_MS: i64 = 1_700_000_001_000;
 
 const RULES: Rules = Rules {
@@ -48,7 +49,7 @@ fn batches_fare_as_they_did_with_kafka() {
     let batches = rows::batches();
     let mut seen = 0;
     for row in rows::appends() {
-        // Transactions that were never begun are not this module's to refuse.
+        // Rejecting transactions that were never started is not this module's job.
         if row.error == ErrorCode::INVALID_PRODUCER_ID_MAPPING.0 {
             continue;
         }
@@ -74,7 +75,7 @@ fn check(row: &Append, sent: &[u8]) {
             assert_eq!(blamed, row.record_errors, "{name}");
         }
         Ok(mut accepted) => {
-            assert_eq!(row.error, 0, "{name} was refused");
+            assert_eq!(row.error, 0, "{name} was rejected by Kafka");
             let stored = row.stored.as_deref().unwrap_or(sent);
             let stored = BatchView::parse(stored).unwrap();
             let log_append_time = rules.log_append_time.then(|| stored.max_timestamp());
@@ -82,7 +83,7 @@ fn check(row: &Append, sent: &[u8]) {
             let accepted = BatchView::parse(&accepted).unwrap();
             accepted.verify_crc().unwrap();
             if rules.codec.is_some_and(|codec| codec.name() != row.batch[1] && codec != Codec::None) {
-                // Compressed here and there, by different libraries.
+                // We and Kafka compress with different libraries, so compare the decompressed content.
                 assert_eq!(BatchHeader::of(&accepted), BatchHeader::of(&stored), "{name}");
                 assert_eq!(unpacked(&accepted), unpacked(&stored), "{name}");
             } else {
@@ -117,7 +118,7 @@ fn faults_have_kafkas_codes() {
     assert_eq!(judge(&good, &RULES).as_ref(), Ok(&good));
     let code = |records: &[u8]| judge(records, &RULES).map_err(|refusal| refusal.error_code().0);
     let resealed = |change: &dyn Fn(&mut Vec<u8>)| code(&resealed(good.clone(), |batch| change(batch)));
-    // Seen on a broker.
+    // These codes were observed on a Kafka broker.
     assert_eq!(code(b""), Err(87), "nothing");
     assert_eq!(code(&good[..good.len() - 1]), Err(87), "truncated");
     assert_eq!(code(&[&good[..], &good].concat()), Err(87), "two batches");
@@ -133,7 +134,7 @@ fn faults_have_kafkas_codes() {
     assert_eq!(resealed(&|b| b[43..51].fill(0)), Err(87), "producer id without a sequence");
     assert_eq!(resealed(&|b| b[22] |= 5), Err(76), "no codec");
     assert_eq!(resealed(&|b| b[61] = 0x7f), Err(87), "record length");
-    // The half of a second batch is not looked at.
+    // An incomplete second batch is ignored.
     assert_eq!(code(&[&good[..], &good[..40]].concat()), Ok(good.clone()));
     assert_eq!(code(&[&good[..], &[0; 40]].concat()), Err(2), "a second batch without a length");
 }
@@ -143,7 +144,7 @@ fn what_kafka_puts_right_is_put_right() {
     let good = sample(BatchHeader::default());
     let wrong_max = resealed(good.clone(), |batch| batch[35..43].fill(1));
     assert_eq!(judge(&wrong_max, &RULES).as_ref(), Ok(&good));
-    // Kafka leaves a wrong offset delta in an uncompressed batch; here no log ever holds one.
+    // Kafka keeps a wrong offset delta in an uncompressed batch; we always correct it.
     for codec in Codec::ALL {
         let header = BatchHeader { codec, ..BatchHeader::default() };
         let mut builder = BatchBuilder::new(header);

@@ -1,4 +1,4 @@
-//! Batches that nobody meant well. Nothing panics, and nothing takes more memory than the caller's limit lets it.
+//! Hostile record batches. Nothing panics or uses more memory than the caller's limit allows.
 
 #![allow(clippy::unwrap_used)]
 
@@ -20,10 +20,11 @@ use protocol::records::produced::{Rules, accept, only_batch};
 const MUTATIONS: usize = 100_000;
 const SEED: u64 = 20_261_121;
 const CAP_BYTES: usize = 256 * 1024;
-/// What a codec needs for itself: the state of inflate is the largest.
+/// Allowance for a codec's internal state; inflate's is the largest.
 const STATE_BYTES: usize = 256 * 1024;
 
-/// Uncompressed bytes twice while a buffer grows, once more in a batch that is written anew, and what came in.
+/// The memory bound: codec state, the uncompressed bytes twice while a buffer grows and once more in a
+/// rewritten batch, and copies of the input.
 fn bound(input: &[u8]) -> usize {
     STATE_BYTES + 3 * CAP_BYTES + 4 * input.len()
 }
@@ -44,23 +45,24 @@ fn no_mutation_of_a_batch_panics_or_takes_more_memory_than_it_may() {
     for at in 0..MUTATIONS {
         let mut bytes = rows[at % rows.len()].bytes.clone();
         mutate(&mut bytes, &mut dice);
-        // A damaged batch is refused by its checksum alone, unless its sender meant it.
+        // Usually fix the checksum, as an attacker would; otherwise the checksum alone rejects a corrupt
+        // batch.
         if dice.below(4) > 0 {
             reseal(&mut bytes, dice.below(2) == 0);
         }
         let ((), cost) = cost_of(|| look_at(&bytes, &mut reached));
         assert!(cost.peak <= bound(&bytes), "{} bytes for {bytes:02x?}", cost.peak);
     }
-    assert!(reached.parsed > MUTATIONS / 3, "{} parsed: mutations no longer reach deep", reached.parsed);
-    assert!(reached.walked > MUTATIONS / 10, "{} walked: mutations no longer reach deep", reached.walked);
+    assert!(reached.parsed > MUTATIONS / 3, "{} parsed: mutations no longer exercise the parser deeply", reached.parsed);
+    assert!(reached.walked > MUTATIONS / 10, "{} iterated: mutations no longer exercise the record decoder deeply", reached.walked);
     assert!(
         reached.accepted > MUTATIONS / 50,
-        "{} accepted: mutations no longer reach deep",
+        "{} accepted: mutations no longer exercise validation deeply",
         reached.accepted
     );
 }
 
-/// Makes length and checksum right again, and now and then the offset as well.
+/// Corrects the length and checksum, and optionally resets the base offset.
 fn reseal(bytes: &mut [u8], with_offset: bool) {
     if bytes.len() < batch::HEADER_BYTES {
         return;
@@ -74,7 +76,7 @@ fn reseal(bytes: &mut [u8], with_offset: bool) {
     bytes[17..21].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// All that a broker does with a batch.
+/// Runs every operation that a broker performs on a batch.
 fn look_at(bytes: &[u8], reached: &mut Reached) {
     let mut decompressor = Decompressor::new();
     for view in batches(bytes) {
@@ -139,7 +141,7 @@ fn no_mutation_of_compressed_bytes_panics_or_takes_more_memory_than_it_may() {
         }
         for _ in 0..4_000 {
             let noise: Vec<u8> = (0..dice.below(200)).map(|_| dice.next() as u8).collect();
-            // The part that codecs recognise themselves by, or pure noise.
+            // Start with the codec's magic and header, or use only random bytes.
             let kept = if dice.below(3) == 0 { 0 } else { dice.below(20) };
             let bytes = [&packed[..kept], &noise].concat();
             let (out, cost) = cost_of(|| decompressor.decompress(codec, &bytes, CAP_BYTES).map(<[u8]>::len));
@@ -193,20 +195,20 @@ fn bombs_in_a_batch_do_not_go_off_when_it_is_produced() {
 #[test]
 fn announced_sizes_are_not_believed() {
     let cap_bytes = 100 << 20;
-    // A zstd frame of one empty block that announces 2^56 bytes, and one that announces all that the cap allows.
+    // A zstd frame with one empty block that declares 2^56 bytes, and one that declares exactly the limit.
     for size in [1u64 << 56, 100 << 20] {
         let mut frame = vec![0x28, 0xb5, 0x2f, 0xfd, 0xe0];
         frame.extend(size.to_le_bytes());
         frame.extend([1, 0, 0]);
         let (out, cost) = cost_of(|| decompress(Codec::Zstd, &frame, cap_bytes));
         assert!(out.is_err());
-        assert!(cost.peak < 1 << 20, "{} bytes for an announcement of {size}", cost.peak);
+        assert!(cost.peak < 1 << 20, "{} bytes allocated for a declared size of {size}", cost.peak);
     }
-    // A bare snappy block that announces 90 MiB.
+    // A raw snappy block that declares 90 MiB.
     let (out, cost) = cost_of(|| decompress(Codec::Snappy, &[0x80, 0x80, 0x80, 0x2d, 0], cap_bytes));
     assert_eq!(out, Err(DecompressError::Corrupt(Codec::Snappy)));
     assert_eq!(cost.peak, 0);
-    // Two thousand million records, and two thousand million headers.
+    // A batch that declares two billion records and two billion headers.
     let empty = BatchBuilder::new(BatchHeader::default()).build().unwrap();
     let mut many = [&empty[..], &[20, 0, 0, 0, 1, 1, 0xfe, 0xff, 0xff, 0xff, 0x0f]].concat();
     many[57..61].copy_from_slice(&i32::MAX.to_be_bytes());

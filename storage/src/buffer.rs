@@ -1,4 +1,4 @@
-//! Block-aligned memory for direct I/O. One of the two places with `unsafe`.
+//! Block-aligned memory for direct I/O (`O_DIRECT`). One of the two places that use `unsafe`.
 //!
 //! A [`Buffer`] is filled by one owner, then [`Buffer::freeze`] turns it into [`Bytes`] that can be
 //! written, cached and sent without a copy, also from another core.
@@ -10,10 +10,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// Alignment of positions, lengths and memory for [`Mode::Direct`](crate::disk::Mode::Direct) files, in bytes.
+/// Alignment of positions, lengths and memory for [`Mode::Direct`](crate::disk::Mode::Direct) files, in
+/// bytes.
 pub const BLOCK_BYTES: usize = 4096;
 
-/// Where pooled memory goes back to. Called from any thread.
+/// A pool that takes its memory back. May be called from any thread.
 pub trait Release: Send + Sync {
     fn release(&self, start: NonNull<u8>, capacity: usize);
 }
@@ -32,7 +33,7 @@ unsafe impl Send for Buffer {}
 unsafe impl Sync for Buffer {}
 
 impl Buffer {
-    /// Zeroed heap memory, at least `bytes` and a whole number of blocks.
+    /// Allocates at least `bytes` of zeroed heap memory, rounded up to a multiple of the block size.
     pub fn heap(bytes: usize) -> Self {
         let capacity = bytes.max(1).next_multiple_of(BLOCK_BYTES);
         let layout = Layout::from_size_align(capacity, BLOCK_BYTES).expect("a block-aligned size");
@@ -41,10 +42,10 @@ impl Buffer {
         Self { start, capacity, len: 0, pool: None }
     }
 
-    /// Memory lent by a pool.
+    /// Wraps memory borrowed from a pool.
     ///
     /// # Safety
-    /// `start` is block-aligned, points to `capacity` initialised bytes that nobody else uses until
+    /// `start` is block-aligned and points to `capacity` initialised bytes that nothing else uses until
     /// `pool.release(start, capacity)` is called.
     pub unsafe fn pooled(start: NonNull<u8>, capacity: usize, pool: Arc<dyn Release>) -> Self {
         Self { start, capacity, len: 0, pool: Some(pool) }
@@ -66,7 +67,7 @@ impl Buffer {
         self.capacity - self.len
     }
 
-    /// Appends `bytes`; the caller has checked that there is room.
+    /// Appends `bytes`. The caller has checked that they fit.
     pub fn extend(&mut self, bytes: &[u8]) {
         assert!(bytes.len() <= self.room(), "buffer overrun");
         let end = self.len + bytes.len();
@@ -74,13 +75,13 @@ impl Buffer {
         self.len = end;
     }
 
-    /// Cuts or grows the filled part; bytes gained keep whatever they held.
+    /// Shrinks or grows the filled part. Added bytes keep their previous content.
     pub fn set_len(&mut self, len: usize) {
         assert!(len <= self.capacity, "buffer overrun");
         self.len = len;
     }
 
-    /// Zeroes up to the next block border and counts it as filled.
+    /// Pads the filled part with zeros up to the next block boundary.
     pub fn pad_to_block(&mut self) {
         let end = self.len.next_multiple_of(BLOCK_BYTES);
         let from = self.len;
@@ -88,7 +89,7 @@ impl Buffer {
         self.len = end;
     }
 
-    /// The whole memory, filled or not: for reads from a device into it.
+    /// The entire allocation, filled or not, as the target of a device read.
     pub fn whole(&mut self) -> &mut [u8] {
         // SAFETY: the memory is initialised, owned, and borrowed mutably through self.
         unsafe { std::slice::from_raw_parts_mut(self.start.as_ptr(), self.capacity) }
@@ -102,7 +103,7 @@ impl Buffer {
 
 impl AsRef<[u8]> for Buffer {
     fn as_ref(&self) -> &[u8] {
-        // SAFETY: as in `whole`, shared.
+        // SAFETY: as in `as_mut_capacity`, with a shared borrow.
         unsafe { std::slice::from_raw_parts(self.start.as_ptr(), self.len) }
     }
 }
@@ -118,7 +119,7 @@ impl Drop for Buffer {
     fn drop(&mut self) {
         match &self.pool {
             Some(pool) => pool.release(self.start, self.capacity),
-            // SAFETY: allocated in `heap` with this very layout.
+            // SAFETY: allocated in `heap` with the same layout.
             None => unsafe {
                 dealloc(self.start.as_ptr(), Layout::from_size_align_unchecked(self.capacity, BLOCK_BYTES));
             },

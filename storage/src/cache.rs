@@ -1,8 +1,9 @@
-//! What a core keeps of its logs in memory: the page cache that was given up with O_DIRECT.
+//! A core's in-memory cache of log data. It replaces the page cache, which `O_DIRECT` bypasses.
 //!
-//! Three kinds that never push each other out: *tails* are the buffers appends were written from, *windows*
-//! are what readers of older data fetched last, and what was read *ahead* waits for its reader. Each has a budget for all logs
-//! of a core; beyond it the oldest go first, whichever log they belong to.
+//! The cache holds three kinds of chunk, which never evict each other: *tails* are the buffers of recent
+//! segment writes, *windows* are ranges recently read from disk by lagging readers, and *read-ahead* windows
+//! wait for their reader. Each kind has one budget for all logs of the core. Beyond the budget the oldest
+//! chunk is evicted, whichever log it belongs to.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -10,19 +11,19 @@ use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
 
-/// Shared by all logs of one core.
+/// The cache shared by all logs of one core.
 pub struct TailCache {
     tails: Budget,
     windows: Budget,
     ahead: Budget,
-    /// Of windows that are being read ahead.
+    /// Bytes reserved for read-ahead that is in flight.
     ahead_bytes: Cell<usize>,
-    /// What was read ahead before this one was there when [`Self::age`] last looked.
+    /// Read-ahead chunks with a lower id were already cached at the last call of [`Self::age`].
     aged_id: Cell<u64>,
 }
 
 impl TailCache {
-    /// A cache of at most so many bytes. Windows get an eighth of it, and those read ahead a quarter.
+    /// Creates a cache of at most `bytes`. Windows get an eighth of that, and read-ahead a quarter.
     pub fn new(bytes: usize) -> Self {
         let (windows, ahead) = (bytes / 8, bytes / 4);
         Self {
@@ -34,8 +35,8 @@ impl TailCache {
         }
     }
 
-    /// Makes room for a window that is to be read ahead. False if there is none: one pushed out before its reader comes is
-    /// read in vain.
+    /// Reserves capacity for a read-ahead window. Returns false if the budget is used up, because a window
+    /// evicted before its reader arrives is a wasted read.
     pub(crate) fn begin_ahead(&self, bytes: usize) -> bool {
         let under_way = self.ahead_bytes.get() + bytes;
         let has_room = self.ahead.held_bytes.get() + under_way <= self.ahead.limit_bytes;
@@ -53,23 +54,23 @@ impl TailCache {
         self.ahead.put(shelf, chunk);
     }
 
-    /// What was read ahead and holds this offset. It is its reader's from now on.
+    /// Removes and returns the read-ahead chunk that holds `offset`.
     pub(crate) fn take_ahead(&self, shelf: &Shelf, offset: i64) -> Option<Chunk> {
         let at = shelf.chunks.borrow().iter().position(|(_, chunk)| chunk.holds(offset))?;
         self.ahead.remove(shelf, at)
     }
 
-    /// To be called now and then: gives up what was read ahead before the last call, and nobody has come for.
+    /// Evicts read-ahead chunks that have stayed unused since the previous call. Call this periodically.
     pub fn age(&self) {
         self.ahead.evict_before(self.aged_id.replace(self.ahead.next_id.get()));
     }
 
-    /// Memory held now.
+    /// The memory currently in use.
     pub fn held_bytes(&self) -> usize {
         [&self.tails, &self.windows, &self.ahead].iter().map(|budget| budget.held_bytes.get()).sum()
     }
 
-    /// Gives everything back: when memory runs short.
+    /// Evicts everything. Used when memory runs low.
     pub fn keep_nothing(&self) {
         self.tails.evict_all();
         self.windows.evict_all();
@@ -91,7 +92,7 @@ impl TailCache {
         self.ahead.clear(shelf);
     }
 
-    /// What is kept of offsets before this one is no longer what the log holds.
+    /// Evicts the tail chunks below `offset` and all windows, because the log's content there was replaced.
     pub(crate) fn forget_before(&self, tails: &Shelf, windows: &Shelf, offset: i64) {
         while tails.chunks.borrow().front().is_some_and(|(_, chunk)| chunk.next_offset <= offset) {
             self.tails.remove(tails, 0);
@@ -99,27 +100,27 @@ impl TailCache {
         self.windows.clear(windows);
     }
 
-    /// Gives back all memory of a log that goes away.
+    /// Evicts all tail chunks and windows of one log.
     pub(crate) fn forget(&self, tails: &Shelf, windows: &Shelf) {
         self.tails.clear(tails);
         self.windows.clear(windows);
     }
 }
 
-/// Consecutive bytes of one segment, from some block border to a batch's end.
+/// Consecutive bytes of one segment, from a block boundary to the end of a batch.
 #[derive(Clone, Debug)]
 pub(crate) struct Chunk {
     /// Base offset of the segment.
     pub(crate) segment: i64,
     /// Position in the segment of the first byte.
     pub(crate) start: u32,
-    /// Position of the first batch that begins in here. What lies before it is the end of another.
+    /// Position of the first batch that starts in this chunk. Earlier bytes belong to the previous batch.
     pub(crate) first_position: u32,
     pub(crate) first_offset: i64,
-    /// What follows the last batch.
+    /// The offset after the last batch.
     pub(crate) next_offset: i64,
     pub(crate) data: Bytes,
-    /// What it keeps alive, which may be more than `data`.
+    /// Size of the allocation that this chunk keeps alive, which may exceed `data`.
     pub(crate) memory_bytes: usize,
 }
 
@@ -128,7 +129,7 @@ impl Chunk {
         self.start + u32::try_from(self.data.len()).expect("positions are 32-bit")
     }
 
-    /// It has all that `other`, which is older, has.
+    /// Whether this chunk contains everything in the older chunk `other`.
     pub(crate) fn covers(&self, other: &Self) -> bool {
         other.segment == self.segment
             && (self.start..=self.end()).contains(&other.start)
@@ -141,18 +142,18 @@ impl Chunk {
     }
 }
 
-/// One log's chunks, oldest first.
+/// The cached chunks of one log, oldest first.
 #[derive(Default)]
 pub(crate) struct Shelf {
-    /// Ids grow from front to back.
+    /// Chunks with their ids, which increase from front to back.
     chunks: RefCell<VecDeque<(u64, Chunk)>>,
 }
 
 impl Shelf {
-    /// The chunk with the batch that holds `offset`. Chunks lie in the order of their offsets.
+    /// The chunk with the batch that holds `offset`. Requires the chunks to be sorted by offset.
     pub(crate) fn find(&self, offset: i64) -> Option<Chunk> {
         let chunks = self.chunks.borrow();
-        // Later chunks begin with what an earlier one ended with; the latest has it whole as well.
+        // A chunk may repeat the end of the previous one; the later chunk then has the complete batch too.
         let after = chunks.partition_point(|(_, chunk)| chunk.first_offset <= offset);
         let (_, chunk) = chunks.get(after.checked_sub(1)?)?;
         chunk.holds(offset).then(|| chunk.clone())
@@ -173,13 +174,13 @@ impl Shelf {
     }
 }
 
-/// One budget and the order in which its chunks came.
+/// A memory limit and the eviction order of the chunks charged to it.
 struct Budget {
     limit_bytes: usize,
     held_bytes: Cell<usize>,
     held_chunks: Cell<usize>,
     next_id: Cell<u64>,
-    /// Oldest first. May name chunks that are gone.
+    /// Oldest first. May refer to chunks that were already removed.
     queue: RefCell<VecDeque<(Weak<Shelf>, u64)>>,
 }
 
@@ -206,8 +207,8 @@ impl Budget {
         self.sweep();
     }
 
-    /// A log that grows in small steps writes the same block again and again: the newer chunk holds all
-    /// that the last one held, and takes its place.
+    /// Replaces the last chunk if `chunk` covers it. This is common: a log that grows in small steps rewrites
+    /// the same block repeatedly.
     fn supersede(&self, shelf: &Shelf, chunk: &Chunk) -> bool {
         let mut chunks = shelf.chunks.borrow_mut();
         let Some((_, last)) = chunks.back_mut() else { return false };
@@ -257,7 +258,8 @@ impl Budget {
         Some(chunk)
     }
 
-    /// Keeps the queue in proportion to what is held, at a cost that its growth has paid for.
+    /// Drops stale queue entries, so that the queue stays proportional to the cached chunks. The cost is
+    /// amortized over insertions.
     fn sweep(&self) {
         let mut queue = self.queue.borrow_mut();
         if queue.len() > 2 * self.held_chunks.get() + 64 {
@@ -276,7 +278,8 @@ impl Budget {
     }
 }
 
-/// Readers of old data share what was read if they are no more windows apart, and the budget has room. They are searched one by one.
+/// Lagging readers share disk reads if they are at most this many windows apart and the budget allows.
+/// Windows are searched linearly.
 const WINDOWS_PER_LOG: usize = 64;
 
 #[cfg(test)]

@@ -1,17 +1,19 @@
-//! What there is in a data directory, so that opening 100,000 segments reads one file per core.
+//! The catalogue lists the logs of a data directory, so that opening 100,000 segments takes one file read per
+//! core.
 //!
-//! `millstream-catalogue-<core>` holds one frame per partition: segments, epochs, producers, recovery point. It only
-//! saves time: a missing, torn or foreign one is rebuilt from the logs.
+//! `millstream-catalogue-<core>` holds one frame per partition, with its segments, leader epochs, producer
+//! state and recovery point. The catalogue only saves time: a file that is missing, torn or from another
+//! directory is rebuilt from the logs.
 //!
-//! What its users keep to, so that an entry is never wrong:
-//! - The log writes a new entry before it cuts itself below the recovery point or swaps segments.
-//! - An entry counts as clean only under the [`Seal`] that the clean-shutdown marker confirms; the
-//!   marker is removed, durably, before the first append.
-//! - Whoever runs on the data raises the epoch of the metadata log first. A file of an epoch before the last one in which
-//!   somebody else ran is outdated: nothing in it is used.
-//! - Partitions change cores only across a restart: all files of the new layout are written and those of
-//!   cores that are gone removed before anything is served. Until then two files may name a
-//!   partition, and both are right.
+//! Users of the catalogue follow these rules, so that an entry is never wrong:
+//! - A log writes a new entry before it truncates below the recovery point or swaps segments.
+//! - An entry counts as clean only if the clean-shutdown marker confirms its [`Seal`]. The marker is durably
+//!   removed before the first append.
+//! - Any broker that runs on the data first raises the leader epoch of the metadata log. A file written
+//!   before the last epoch in which another implementation ran is outdated and is ignored entirely.
+//! - Partitions move between cores only across a restart. Before any request is served, all files of the new
+//!   layout are written and those of cores that no longer exist are removed. Until then two files may list
+//!   the same partition, and both are correct.
 
 mod entry;
 mod file;
@@ -29,26 +31,27 @@ use crate::checkpoint::read_whole;
 use crate::disk::{Class, Disk, Mode, Sync};
 use crate::format::{ASIDE, Damage};
 
-/// What the catalogues of all cores say together.
+/// The merged content of the catalogue files of all cores.
 #[derive(Debug, Default)]
 pub struct Known {
     /// By topic and partition.
     pub entries: BTreeMap<(String, i32), Entry>,
-    /// What all files that were read agree on, if they do.
+    /// The seal, if all usable files have the same one.
     pub seal: Option<Seal>,
-    /// The cores that left a file.
+    /// The cores that have a catalogue file.
     pub cores: Vec<u32>,
-    /// Above that of any file: the first of this run.
+    /// The first sequence number for this run, higher than that of any file.
     pub next_sequence: u64,
-    /// Files, or parts of them, that could not be used. Their partitions are opened the long way.
+    /// Files that are entirely or partly unusable. Their partitions are recovered from the log files.
     pub unusable: Vec<(String, Damage)>,
-    /// Files that were written before somebody else ran. The same goes for their partitions.
+    /// Files written before another implementation ran on the data. Their partitions are also recovered from
+    /// the log files.
     pub outdated: Vec<String>,
 }
 
 impl Known {
-    /// Joins the files of several cores. Of two entries of one partition the one written later counts. Files of an epoch
-    /// before `since` are outdated.
+    /// Merges the files of several cores. If a partition has two entries, the one written later wins. Files
+    /// from an epoch before `since` are outdated.
     pub fn merge(files: impl IntoIterator<Item = (String, Result<Decoded, Damage>)>, since: i32) -> Self {
         let mut known = Self::default();
         let mut sequences = BTreeMap::new();
@@ -85,7 +88,8 @@ impl Known {
     }
 }
 
-/// Reads what all cores left in this directory, from the epoch `since` on. Fails only if the medium does.
+/// Reads and merges the catalogue files in a data directory, ignoring those from an epoch before `since`.
+/// Fails only on an I/O error.
 pub async fn read_all(disk: &dyn Disk, directory_id: Uuid, since: i32) -> Result<Known, Error> {
     let mut files = Vec::new();
     for entry in disk.list("").await.map_err(|error| Error::io("", error))? {
@@ -102,8 +106,8 @@ pub async fn read_all(disk: &dyn Disk, directory_id: Uuid, since: i32) -> Result
     Ok(Known::merge(files, since))
 }
 
-/// Replaces one core's file. Goes in pieces, so that other work gets its turn between them; frames of
-/// partitions that did not change can be kept and given again.
+/// Atomically replaces one core's catalogue file. Writes in pieces, so that other tasks can run in between.
+/// The caller may reuse the frames of unchanged partitions.
 pub async fn write(disk: &dyn Disk, header: &Header, frames: &[Frame]) -> Result<(), Error> {
     let path = file_name(header.core);
     let aside = format!("{path}{ASIDE}");
@@ -124,13 +128,13 @@ pub async fn write(disk: &dyn Disk, header: &Header, frames: &[Frame]) -> Result
         let Some(frame) = next else { break };
         piece.extend_from_slice(frame.as_bytes());
     }
-    // Order: content before name, or a crash leaves the name on half a file.
+    // Order: fsync before the rename, or a crash could leave a partial file under the final name.
     file.sync().await.map_err(failed)?;
     disk.rename(&aside, &path).await.map_err(failed)?;
     disk.sync_dir("").await.map_err(failed)
 }
 
-/// Far above what 100,000 partitions need; more is not a catalogue.
+/// Far more than 100,000 partitions need. A larger file is treated as corrupt.
 const FILE_BYTES_MAX: usize = 1 << 30;
 const PIECE_BYTES: usize = 256 << 10;
 

@@ -1,6 +1,7 @@
-//! Small facts that must survive, in Kafka's small text files: written aside, synced, renamed, folder synced.
+//! Checkpoint and metadata files in Kafka's text formats. Each is replaced atomically: write a temporary
+//! file, fsync it, rename it, fsync the directory.
 //!
-//! Parsers take any bytes and say which line is wrong.
+//! The parsers accept arbitrary bytes and report which line is invalid.
 
 use std::io;
 
@@ -29,29 +30,31 @@ pub struct EpochStart {
     pub start_offset: i64,
 }
 
-/// A line of `millstream-compacted`: a segment that compaction has made.
+/// A line of `millstream-compacted`, which describes a segment written by compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactedSegment {
     pub base_offset: i64,
-    /// Where the segment behind it begins. Others that began before are replaced by it.
+    /// Base offset of the next segment. This segment replaces all others between its base offset and this
+    /// one.
     pub next_offset: i64,
     pub bytes: u32,
     pub max_timestamp: i64,
     pub offset_of_max_timestamp: i64,
-    /// Its files may not have their final names yet.
+    /// The segment's files may not have their final names yet.
     pub is_pending: bool,
 }
 
-/// The line of `millstream-truncated`: a log was cut back, and a catalogue of before may tell of more than there is.
+/// The line of `millstream-truncated`. The log was truncated, so an older catalogue may list data that no
+/// longer exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Truncation {
-    /// What lies below stayed as it was.
+    /// Data below this offset was not affected.
     pub offset: i64,
-    /// No catalogue of before reaches further.
+    /// No catalogue written before the truncation extends beyond this offset.
     pub end_offset: i64,
 }
 
-/// `meta.properties`: whose data directory this is.
+/// `meta.properties`, which identifies the cluster and node that own a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
     pub cluster_id: String,
@@ -60,20 +63,22 @@ pub struct MetaProperties {
     pub directory_id: Option<Uuid>,
 }
 
-/// Replaces a file as a whole: after a crash it is the old or the new one. Its folder must exist.
+/// Replaces a file atomically: after a crash it has either the old or the new content. Its directory must
+/// exist.
 pub async fn write_atomically(disk: &dyn Disk, path: &str, bytes: Vec<u8>) -> Result<(), Error> {
     let aside = format!("{path}{ASIDE}");
     let failed = |error| Error::io(path, error);
     let file =
         disk.open(&aside, Mode::BufferedCreate).await.map_err(|error| Error::opening(&aside, error))?;
     file.write_at(0, Bytes::from(bytes), Sync::Later, Class::Background).await.map_err(failed)?;
-    // Order: content before name, or a crash leaves the name on an empty file.
+    // Order: fsync before the rename, or a crash could leave an empty file under the final name.
     file.sync().await.map_err(failed)?;
     disk.rename(&aside, path).await.map_err(failed)?;
     disk.sync_dir(parent(path)).await.map_err(failed)
 }
 
-/// A small file, or None if there is none. One that is larger than `bytes_max` is not what it claims to be.
+/// Reads an entire file, or returns `None` if it does not exist. A file larger than `bytes_max` is reported
+/// as corrupt.
 pub async fn read_whole(disk: &dyn Disk, path: &str, bytes_max: usize) -> Result<Option<Bytes>, Error> {
     let failed = |error| Error::io(path, error);
     let file = match disk.open(path, Mode::Buffered).await {
@@ -84,12 +89,12 @@ pub async fn read_whole(disk: &dyn Disk, path: &str, bytes_max: usize) -> Result
     let len = file.len().await.map_err(failed)?;
     let Some(len) = usize::try_from(len).ok().filter(|len| *len <= bytes_max) else {
         return Err(
-            Damage::new(bytes_max, format!("{len} bytes where at most {bytes_max} make sense")).at(path)
+            Damage::new(bytes_max, format!("file has {len} bytes, more than the limit of {bytes_max}")).at(path)
         );
     };
     let bytes = file.read_at(0, len, Class::Background).await.map_err(failed)?;
     if bytes.len() < len {
-        return Err(Damage::new(bytes.len(), "the file ended while it was read").at(path));
+        return Err(Damage::new(bytes.len(), "unexpected end of file while reading").at(path));
     }
     Ok(Some(bytes))
 }
@@ -158,7 +163,7 @@ pub fn print_truncations(entries: &[Truncation]) -> Vec<u8> {
     print_checkpoint(entries.iter().map(|entry| format!("{} {}\n", entry.offset, entry.end_offset)))
 }
 
-/// The line of `millstream-log-start`.
+/// Parses the single line of `millstream-log-start`.
 pub(crate) fn parse_log_start(bytes: &[u8]) -> Result<Option<i64>, Damage> {
     Ok(parse_checkpoint(bytes, |line| line.trim().parse().ok())?.first().copied())
 }
@@ -170,14 +175,14 @@ pub(crate) fn print_log_start(offset: i64) -> Vec<u8> {
 const PENDING: &str = "pending";
 const IN_PLACE: &str = "in-place";
 
-/// `partition.metadata`: the topic's id.
+/// Parses `partition.metadata` and returns the topic id.
 pub fn parse_partition_metadata(bytes: &[u8]) -> Result<Uuid, Damage> {
     let mut lines = Lines::of(bytes)?;
     let version = lines.next_with(|line| line.strip_prefix("version:")?.trim().parse::<u32>().ok())?;
     lines.check_version(version, PARTITION_METADATA_VERSION)?;
     let id = lines.next_with(|line| line.strip_prefix("topic_id:")?.trim().parse::<Uuid>().ok())?;
     if id.is_zero() {
-        return Err(lines.wrong("a topic id that stands for none"));
+        return Err(lines.wrong("topic id is zero"));
     }
     Ok(id)
 }
@@ -186,7 +191,7 @@ pub fn print_partition_metadata(topic_id: Uuid) -> Vec<u8> {
     format!("version: {PARTITION_METADATA_VERSION}\ntopic_id: {topic_id}").into_bytes()
 }
 
-/// Java properties, as far as Kafka uses them here. Unknown keys are skipped.
+/// Parses the subset of Java properties syntax that Kafka uses in this file. Unknown keys are skipped.
 pub fn parse_meta_properties(bytes: &[u8]) -> Result<MetaProperties, Damage> {
     let mut lines = Lines::of(bytes)?;
     let (mut version, mut cluster_id, mut node_id, mut directory_id) = (None, None, None, None);
@@ -195,14 +200,14 @@ pub fn parse_meta_properties(bytes: &[u8]) -> Result<MetaProperties, Damage> {
         if line.is_empty() || line.starts_with(['#', '!']) {
             continue;
         }
-        let Some((key, value)) = line.split_once('=') else { return Err(lines.wrong("not key=value")) };
+        let Some((key, value)) = line.split_once('=') else { return Err(lines.wrong("expected key=value")) };
         let value = value.trim().replace('\\', "");
         match key.trim_end() {
             "version" => version = Some(lines.number(&value)?),
             "node.id" => node_id = Some(lines.number(&value)?),
             "cluster.id" => cluster_id = Some(value),
             "directory.id" => {
-                directory_id = Some(value.parse().map_err(|_| lines.wrong("not a directory id"))?)
+                directory_id = Some(value.parse().map_err(|_| lines.wrong("invalid directory id"))?)
             }
             _ => {}
         }
@@ -225,8 +230,8 @@ pub fn print_meta_properties(facts: &MetaProperties) -> Vec<u8> {
     text.into_bytes()
 }
 
-/// `.kafka_cleanshutdown`: that the file is there says that the shutdown was clean. Its content is
-/// the broker's epoch, if it is readable at all.
+/// Parses `.kafka_cleanshutdown` and returns the broker epoch, if readable. The file's presence alone marks a
+/// clean shutdown.
 pub fn parse_clean_shutdown(bytes: &[u8]) -> Option<i64> {
     let text = std::str::from_utf8(bytes).ok()?;
     let fields = text.trim().strip_prefix('{')?.strip_suffix('}')?;
@@ -242,7 +247,7 @@ pub fn print_clean_shutdown(broker_epoch: i64) -> Vec<u8> {
     format!("{{\"version\":{CLEAN_SHUTDOWN_VERSION},\"brokerEpoch\":{broker_epoch}}}").into_bytes()
 }
 
-/// Version, count, and so many lines. Kafka: nothing at all says that there are none.
+/// Parses a version line, a count line and that many entries. Kafka: an empty file has no entries.
 fn parse_checkpoint<T>(bytes: &[u8], entry: impl Fn(&str) -> Option<T>) -> Result<Vec<T>, Damage> {
     if bytes.is_empty() {
         return Ok(Vec::new());
@@ -251,13 +256,13 @@ fn parse_checkpoint<T>(bytes: &[u8], entry: impl Fn(&str) -> Option<T>) -> Resul
     let version = lines.next_with(|line| line.trim().parse::<u32>().ok())?;
     lines.check_version(version, CHECKPOINT_VERSION)?;
     let count = lines.next_with(|line| line.trim().parse::<u32>().ok())?;
-    // Collected as they come: the count is only compared, never trusted.
+    // The count is untrusted, so it is only compared and never used to size the vector.
     let mut entries = Vec::new();
     while let Some(line) = lines.next() {
-        entries.push(entry(line).ok_or_else(|| lines.wrong("not an entry"))?);
+        entries.push(entry(line).ok_or_else(|| lines.wrong("malformed entry"))?);
     }
     if entries.len() as u64 != u64::from(count) {
-        return Err(lines.wrong(&format!("{} entries where {count} were announced", entries.len())));
+        return Err(lines.wrong(&format!("found {} entries, expected {count}", entries.len())));
     }
     Ok(entries)
 }
@@ -267,7 +272,7 @@ fn print_checkpoint(lines: impl ExactSizeIterator<Item = String>) -> Vec<u8> {
     lines.fold(head, |text, line| text + &line).into_bytes()
 }
 
-/// Exactly `N` words.
+/// Splits a line into exactly `N` words.
 fn words<const N: usize>(line: &str) -> Option<[&str; N]> {
     let mut words = line.split_ascii_whitespace();
     let mut found = [""; N];
@@ -281,7 +286,7 @@ fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(folder, _)| folder)
 }
 
-/// Goes through lines and knows where it is.
+/// A line iterator that tracks its position for error messages.
 struct Lines<'a> {
     rest: &'a str,
     number: u32,
@@ -292,7 +297,7 @@ struct Lines<'a> {
 impl<'a> Lines<'a> {
     fn of(bytes: &'a [u8]) -> Result<Self, Damage> {
         let rest =
-            std::str::from_utf8(bytes).map_err(|error| Damage::new(error.valid_up_to(), "not text"))?;
+            std::str::from_utf8(bytes).map_err(|error| Damage::new(error.valid_up_to(), "invalid UTF-8"))?;
         Ok(Self { rest, number: 0, position: 0, next_position: 0 })
     }
 
@@ -309,16 +314,16 @@ impl<'a> Lines<'a> {
     }
 
     fn next_with<T>(&mut self, parse: impl Fn(&'a str) -> Option<T>) -> Result<T, Damage> {
-        let line = self.next().ok_or_else(|| self.wrong("the end where a line is missing"))?;
-        parse(line).ok_or_else(|| self.wrong("not what this line holds"))
+        let line = self.next().ok_or_else(|| self.wrong("unexpected end of file"))?;
+        parse(line).ok_or_else(|| self.wrong("malformed line"))
     }
 
     fn number<T: std::str::FromStr>(&self, text: &str) -> Result<T, Damage> {
-        text.parse().map_err(|_| self.wrong("not a number"))
+        text.parse().map_err(|_| self.wrong("invalid number"))
     }
 
     fn check_version(&self, found: u32, known: u32) -> Result<(), Damage> {
-        if found == known { Ok(()) } else { Err(self.wrong(&format!("version {found}, known is {known}"))) }
+        if found == known { Ok(()) } else { Err(self.wrong(&format!("unsupported version {found}, expected {known}"))) }
     }
 
     fn wrong(&self, what: &str) -> Damage {
@@ -350,16 +355,16 @@ mod tests {
             let damage = parse_offsets(text.as_bytes()).expect_err(text);
             assert_eq!((damage.position, damage.found.as_str()), (position, found), "{text:?}");
         };
-        assert_eq!(parse_offsets(b""), Ok(Vec::new()), "as Kafka leaves what it never had to write");
+        assert_eq!(parse_offsets(b""), Ok(Vec::new()), "Kafka leaves unused checkpoint files empty");
         assert_eq!((parse_epochs(b""), parse_compacted(b"")), (Ok(Vec::new()), Ok(Vec::new())));
-        check("\n", 0, "line 1: not what this line holds");
-        check("1\n0\n", 0, "line 1: version 1, known is 0");
-        check("0\nx\n", 2, "line 2: not what this line holds");
-        check("0\n2\na 0 1\nb 0\n", 10, "line 4: not an entry");
-        check("0\n2\na 0 1\nb 0 1 9\n", 10, "line 4: not an entry");
-        check("0\n2\na 0 1\nb -1 1\n", 10, "line 4: not an entry");
-        check("0\n4294967295\na 0 1\n", 19, "line 3: 1 entries where 4294967295 were announced");
-        check("0\n1\na 0 1\n\n", 10, "line 4: not an entry");
+        check("\n", 0, "line 1: malformed line");
+        check("1\n0\n", 0, "line 1: unsupported version 1, expected 0");
+        check("0\nx\n", 2, "line 2: malformed line");
+        check("0\n2\na 0 1\nb 0\n", 10, "line 4: malformed entry");
+        check("0\n2\na 0 1\nb 0 1 9\n", 10, "line 4: malformed entry");
+        check("0\n2\na 0 1\nb -1 1\n", 10, "line 4: malformed entry");
+        check("0\n4294967295\na 0 1\n", 19, "line 3: found 1 entries, expected 4294967295");
+        check("0\n1\na 0 1\n\n", 10, "line 4: malformed entry");
     }
 
     #[test]
@@ -369,7 +374,7 @@ mod tests {
         let zero = print_partition_metadata(Uuid::ZERO);
         assert_eq!(
             parse_partition_metadata(&zero).unwrap_err().found,
-            "line 2: a topic id that stands for none"
+            "line 2: topic id is zero"
         );
     }
 
@@ -406,7 +411,7 @@ mod tests {
                 write_atomically(&theirs, "t-0/facts", b"new".to_vec()).await.unwrap();
             });
             let is_done = !executor.run_for(seed % 40);
-            let found = disk.crash(seed).contents("t-0/facts").expect("never gone");
+            let found = disk.crash(seed).contents("t-0/facts").expect("the file always exists");
             assert!(found == b"new" || (found == b"old" && !is_done), "seed {seed}: {found:?}");
         }
     }

@@ -1,17 +1,19 @@
-//! A core's commit log in one data directory: a write-ahead log that makes the appends of all its logs durable in
-//! one sequential write. Their segments get the same batches later, in large writes.
+//! A core's commit log in one data directory: a write-ahead log that makes the appends of all the core's logs
+//! durable in one sequential write. The same batches are written to the segments later, in large writes.
 //!
-//! What recovery relies on:
-//! - A group is written when the one before it has completed. So one that is torn ends what was acknowledged.
-//! - The file consists of regions, which are reclaimed oldest first: the logs with batches in a region write and
-//!   fsync their segments, then the file's head says that the region no longer counts, and only then is it reused.
-//! - Frames only repeat batches, with their offsets. A log that is opened after a crash takes what lies behind its
-//!   end ([`Log::replay`](crate::log::Log::replay)) and nothing else.
-//! - A log that takes appends back, or is truncated, records its new end before others get those offsets: a frame
-//!   without batches revokes what earlier frames hold behind that end.
+//! Recovery relies on these rules:
+//! - A group is written only after the previous group has completed, so a torn group marks the end of the
+//!   acknowledged data.
+//! - The file consists of regions, which are reclaimed oldest first. The logs with batches in a region write
+//!   and fsync their segments, then the file header marks the region as no longer live, and only then is the
+//!   region reused.
+//! - Frames only duplicate batches, with their offsets. A log opened after a crash replays only the batches
+//!   beyond its end offset ([`Log::replay`](crate::log::Log::replay)).
+//! - A log that rolls back appends or is truncated records its new end offset before those offsets are
+//!   reused: a frame without batches revokes everything that earlier frames hold beyond that end offset.
 //!
-//! Whenever the commit log cannot take a flush, the log writes its segment directly instead. That is also the
-//! backpressure when tails use up their memory budget.
+//! Whenever the commit log cannot accept a flush, the log writes directly to its segment instead. This also
+//! provides backpressure when the tails exceed their memory budget.
 
 mod backlog;
 mod group;
@@ -40,22 +42,24 @@ use crate::Error;
 use crate::disk::{BLOCK_BYTES, Disk, LocalFuture};
 use crate::segment::tail::WRITE_BYTES_MAX;
 
-/// A directory that exists as long as commit logs may hold records that the segments lack. Apache Kafka refuses to
-/// start beside a directory that is not named after a partition, and logs its name.
+/// A directory that exists while commit logs may hold records that are missing from the segments. Apache
+/// Kafka refuses to start if it finds a directory that is not named after a partition, and logs that name.
 pub const MARKER: &str = "run-millstream-recover-first";
 
 /// The largest [`Limits::segment_write_bytes`].
 pub const SEGMENT_WRITE_BYTES_MAX: usize = WRITE_BYTES_MAX / 2;
-/// A log with more pending bytes writes them to its segment: that is as fast, and writes them only once.
+/// A log with more pending bytes than this writes directly to its segment, which is just as fast and writes
+/// them only once.
 const FRAME_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The file grows up to this size as needed. It bounds what a start has to read after a crash.
+    /// The file grows up to this size as needed. This bounds how much startup has to read after a crash.
     pub file_bytes: u64,
-    /// Memory for the tails of all logs.
+    /// Memory budget for the tails of all logs.
     pub unwritten_bytes: usize,
-    /// A tail is written to its segment when it approaches this size. With zero no batch goes to the commit log.
+    /// A tail is written to its segment when it approaches this size. Zero means that no batch goes to the
+    /// commit log.
     pub segment_write_bytes: usize,
 }
 
@@ -71,44 +75,45 @@ pub struct CommitLog {
     number: u64,
     salt: u64,
     limits: Limits,
-    /// None of these is borrowed across an await.
+    /// None of these cells is borrowed across an await.
     writer: RefCell<Writer>,
     regions: RefCell<Regions>,
     space: RefCell<Space>,
     backlog: RefCell<Backlog>,
-    /// Nothing is written any more.
+    /// Once set, the commit log accepts no more writes.
     failure: RefCell<Option<Error>>,
-    /// A log was dropped with batches that only this file holds: the next start needs all of it.
+    /// A log was dropped with batches that only this file holds, so the entire file must be kept for the next
+    /// startup.
     is_kept: Cell<bool>,
-    /// Those who wait for a group or for upkeep to end.
+    /// Tasks waiting for a group commit or for maintenance to finish.
     waiting: RefCell<Vec<Waker>>,
 }
 
-/// What was written, since the start.
+/// Write counters since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Written {
-    /// Group commits.
+    /// Number of group commits.
     pub rounds: u64,
-    /// One per flush of a log.
+    /// Number of frames, one per flush of a log.
     pub frames: u64,
-    /// Whole blocks.
+    /// Bytes written, including padding to the block size.
     pub bytes: u64,
 }
 
-/// A log, as the commit log sees it.
+/// The commit log's view of a partition log.
 pub(crate) trait Member {
     fn membership(&self) -> &Membership;
-    /// The group that it was staged in has completed. Returns its durable offset.
+    /// Called when the group with this log's staged batches has completed. Returns the log's durable offset.
     fn complete_commit(&self, outcome: &Result<(), Error>) -> i64;
-    /// Writes its durable batches to their segments, unless those below `offset` are there already.
+    /// Writes the log's durable batches to their segments, unless all those below `offset` are already there.
     fn write_back(self: Rc<Self>, offset: i64) -> LocalFuture<'static, Result<(), Error>>;
-    /// As [`Self::write_back`], with an fsync.
+    /// As [`Self::write_back`], followed by an fsync.
     fn sync_back(self: Rc<Self>, offset: i64) -> LocalFuture<'static, Result<(), Error>>;
-    /// Whether a power cut could take something from its own files that the commit log would bring back.
+    /// Whether a power loss could lose data from the log's own files that the commit log would restore.
     fn needs_commit_log(&self) -> bool;
 }
 
-/// Where the commit log has noted a log.
+/// The commit log's bookkeeping for one log.
 pub(crate) struct Membership {
     member: Weak<dyn Member>,
     region: Cell<Registration>,
@@ -127,8 +132,8 @@ impl CommitLog {
         Self::with_limits(disk, core, number, salt, Limits { file_bytes: bytes, ..Limits::default() })
     }
 
-    /// `number` is above that of every commit log in the directory, and `salt` is random. Nothing is written before
-    /// there is use for it.
+    /// `number` must exceed that of every commit log in the directory, and `salt` must be random. The file is
+    /// created only when it is needed.
     pub fn with_limits(disk: Rc<dyn Disk>, core: u32, number: u64, salt: u64, limits: Limits) -> Rc<Self> {
         assert!(limits.segment_write_bytes <= SEGMENT_WRITE_BYTES_MAX, "{limits:?}");
         Rc::new(Self {
@@ -160,12 +165,12 @@ impl CommitLog {
         self.backlog.borrow().memory_bytes()
     }
 
-    /// The most that one flush of a log puts here.
+    /// The maximum number of bytes that one flush of a log may add to the commit log.
     pub(crate) fn frame_bytes_max(&self) -> usize {
         self.limits.segment_write_bytes.min(FRAME_BYTES_MAX)
     }
 
-    /// A tail grows while it is being written, but never beyond what one write can take.
+    /// The size limit of a tail. A tail keeps growing while it is written, but must fit in one write.
     pub(crate) fn tail_bytes_max(&self) -> usize {
         (2 * self.limits.segment_write_bytes).min(WRITE_BYTES_MAX - BLOCK_BYTES)
     }
@@ -178,8 +183,8 @@ impl CommitLog {
         self.is_kept.set(true);
     }
 
-    /// Removes the file: all logs were closed, and hold everything themselves. False if one does not, and the file
-    /// has to stay.
+    /// Removes the file after all logs were closed. Returns false and keeps the file if a log's segments
+    /// still lack some of its data.
     pub fn remove(self: &Rc<Self>) -> LocalFuture<'static, Result<bool, Error>> {
         let this = Rc::clone(self);
         Box::pin(async move {
@@ -216,8 +221,8 @@ impl CommitLog {
     }
 }
 
-/// Removes the [`MARKER`] of a data directory, durably, unless a commit log is left in it. Returns whether there
-/// is none now. No commit log may be created meanwhile.
+/// Durably removes a data directory's [`MARKER`], unless the directory still contains a commit log. Returns
+/// whether the marker is absent afterwards. No commit log may be created concurrently.
 pub async fn remove_marker(disk: &dyn Disk) -> Result<bool, Error> {
     let failed = |error| Error::io(MARKER, error);
     let entries = disk.list("").await.map_err(failed)?;
@@ -227,7 +232,8 @@ pub async fn remove_marker(disk: &dyn Disk) -> Result<bool, Error> {
     if entries.iter().any(|entry| !entry.is_dir && parse_file_name(&entry.name).is_some()) {
         return Ok(false);
     }
-    // Order: a power cut must not bring a commit log back without its marker.
+    // Order: fsync the directory first, so that a power loss cannot bring back a commit log without its
+    // marker.
     disk.sync_dir("").await.map_err(failed)?;
     remove_if_there(disk, MARKER).await?;
     disk.sync_dir("").await.map_err(failed).map(|()| true)

@@ -1,12 +1,14 @@
-//! Compaction: of each key the newest record stays, offsets and order stay, and what is left fills fewer segments.
+//! Log compaction: keeps the newest record of each key, preserves offsets and order, and merges the result
+//! into fewer segments.
 //!
-//! Pure here: whether a log is worth it and how far it may go (this file), the newest offset of each key
-//! (`key_offsets.rs`), what became of transactions (`transactions.rs`), what is left of a batch (`rewrite.rs`), and a
-//! segment in the making (`made.rs`). `log/compact.rs` reads, writes and puts the new segments in place of the old.
+//! This module does no I/O. It decides whether and how far to compact a log (this file), maps each key to its
+//! newest offset (`key_offsets.rs`), tracks transactions (`transactions.rs`), filters batches (`rewrite.rs`)
+//! and builds new segments (`segment_builder.rs`). `log/compact.rs` does the reads and writes, and swaps the
+//! new segments in.
 //!
-//! A log has a clean part, which earlier compactions went through, and a dirty one behind it. One compaction gathers
-//! the keys of the dirty part, or as much of it as the memory for keys takes, and then goes through all of the log up
-//! to there.
+//! A log has a clean section, which earlier compactions have processed, followed by a dirty section. A
+//! compaction collects the keys of the dirty section, as far as the key map's memory allows, and then
+//! rewrites the log from its start up to that point.
 
 pub(crate) mod key_offsets;
 pub(crate) mod made;
@@ -19,32 +21,32 @@ use std::rc::Rc;
 use crate::disk::LocalFuture;
 use crate::log::SegmentInfo;
 
-/// What a log says of itself to whoever decides whether to compact it.
+/// The state of a log that is needed to decide whether to compact it.
 #[derive(Clone, Debug)]
 pub struct Facts {
     pub segments: Vec<SegmentInfo>,
     pub start_offset: i64,
-    /// Transactions are decided, and all is durable, below it.
+    /// Below this offset all transactions are complete and all records are durable.
     pub stable_offset: i64,
 }
 
-/// What there is to do in a log.
+/// The range of a log that can be compacted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cleanable {
-    /// Where the dirty part begins.
+    /// The first offset of the dirty section.
     pub first_dirty: i64,
-    /// Nothing from here on is touched. The beginning of a segment.
+    /// The first uncleanable offset. Always the base offset of a segment.
     pub end: i64,
     pub clean_bytes: u64,
     pub dirty_bytes: u64,
 }
 
 impl Cleanable {
-    /// `checkpoint` is where the last compaction ended.
+    /// Computes the cleanable range. `checkpoint` is the offset at which the last compaction ended.
     pub fn of(facts: &Facts, checkpoint: i64, min_lag_ms: i64, now_ms: i64) -> Self {
         let Some(first) = facts.segments.first() else { return Self::default() };
         let log_end = facts.segments.last().map_or(0, |last| last.next_offset);
-        // Kafka: a checkpoint of what is no longer there counts for nothing.
+        // Kafka: a checkpoint outside the log is ignored.
         let is_usable = (facts.start_offset..=log_end).contains(&checkpoint);
         let first_dirty = if is_usable { checkpoint } else { facts.start_offset.max(first.base_offset) };
         let is_too_young = |segment: &SegmentInfo| {
@@ -60,7 +62,7 @@ impl Cleanable {
             let inside = facts.segments.iter().filter(|segment| offsets.contains(&segment.base_offset));
             inside.map(|segment| u64::from(segment.bytes)).sum()
         };
-        // The segment in which the clean part ends counts as dirty.
+        // The segment in which the clean section ends counts as dirty.
         let border = facts.segments.iter().rfind(|segment| segment.base_offset <= first_dirty);
         let border = border.map_or(first.base_offset, |segment| segment.base_offset);
         Self {
@@ -75,7 +77,7 @@ impl Cleanable {
         self.dirty_bytes > 0 && self.end > self.first_dirty
     }
 
-    /// The dirty part's share of what could be cleaned.
+    /// The dirty section's share of the cleanable bytes.
     pub fn dirty_ratio(&self) -> f64 {
         match self.clean_bytes + self.dirty_bytes {
             0 => 0.0,
@@ -84,46 +86,47 @@ impl Cleanable {
     }
 }
 
-/// One compaction of one log.
+/// The parameters of one compaction of one log.
 #[derive(Clone, Debug)]
 pub struct Task {
     pub cleanable: Cleanable,
     pub delete_retention_ms: i64,
     pub now_ms: i64,
-    /// Memory for keys, and how full it may become.
+    /// Memory limit of the key map. `key_load` is its maximum load factor.
     pub key_bytes_max: usize,
     pub key_load: f64,
-    /// Of this run of the process, and known to nobody else.
+    /// Key for hashing record keys. Secret, and specific to this run of the process.
     pub secret: [u64; 2],
 }
 
-/// Computing that takes long.
+/// A CPU-intensive piece of work.
 pub type Job = Box<dyn FnOnce() + Send>;
 
-/// What compaction needs of its caller, so as not to be in anybody's way.
+/// Callbacks from the caller that keep compaction from delaying other work.
 #[derive(Clone)]
 pub struct Means {
-    /// Does a job of up to some milliseconds where it holds up nobody.
+    /// Runs a job of up to a few milliseconds where it blocks no other task.
     pub offload: Rc<dyn Fn(Job) -> LocalFuture<'static, ()>>,
-    /// Called after so many bytes were read or written: others get their turn, and a limit of bytes a second is kept.
+    /// Called with the number of bytes just read or written, to yield to other tasks and enforce an I/O rate
+    /// limit.
     pub pause: Rc<dyn Fn(u64) -> LocalFuture<'static, ()>>,
 }
 
-/// What a compaction did.
+/// The results of one compaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Compacted {
-    /// Where the dirty part begins now.
+    /// The new first offset of the dirty section.
     pub first_dirty: i64,
     pub read_bytes: u64,
     pub written_bytes: u64,
     pub records_read: u64,
     pub records_kept: u64,
-    /// What the cleaned segments were, and are.
+    /// Total size of the cleaned segments before and after compaction.
     pub bytes_before: u64,
     pub bytes_after: u64,
 }
 
-/// A sealed segment.
+/// A sealed segment that compaction reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Source {
     pub(crate) base_offset: i64,
@@ -131,7 +134,8 @@ pub(crate) struct Source {
     pub(crate) next_offset: i64,
 }
 
-/// Neighbours that become one segment: no larger than a segment may be, and within reach of its index.
+/// Groups adjacent segments that are merged into one. A group does not exceed `segment_bytes` or the offset
+/// range of an index.
 pub(crate) fn groups(sources: &[Source], segment_bytes: u32) -> Vec<Range<usize>> {
     let mut groups: Vec<Range<usize>> = Vec::new();
     let mut bytes = 0;
@@ -158,7 +162,7 @@ pub(crate) fn groups(sources: &[Source], segment_bytes: u32) -> Vec<Range<usize>
 mod tests {
     use super::*;
 
-    /// Segments of a hundred offsets and bytes, the last one active.
+    /// Builds segments of 100 offsets and 100 bytes each. The last one is active.
     fn facts(max_timestamps: &[i64]) -> Facts {
         let info = |(at, max_timestamp): (usize, &i64)| SegmentInfo {
             base_offset: at as i64 * 100,

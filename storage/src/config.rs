@@ -1,16 +1,16 @@
-//! What of a topic's and the broker's settings a log acts on.
+//! The topic and broker settings that a log uses.
 
 /// When an append counts as durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Durability {
-    /// Once the device has it on stable storage.
+    /// Once the device has it on stable storage (fsync or `RWF_DSYNC`).
     #[default]
     Synced,
-    /// Once the device has it. A power cut may take what [`crate::log::Log::sync`] did not cover.
+    /// Once the write has completed. A power loss may lose anything not covered by [`crate::log::Log::sync`].
     Written,
 }
 
-/// What of a topic's settings a log acts on, under Kafka's names.
+/// The topic settings that a log uses, under Kafka's names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogConfig {
     pub segment_bytes: u32,
@@ -18,13 +18,13 @@ pub struct LogConfig {
     pub segment_jitter_ms: i64,
     pub segment_index_bytes: u32,
     pub index_interval_bytes: u32,
-    /// `cleanup.policy` contains `compact`: offsets may be missing between batches.
+    /// `cleanup.policy` contains `compact`, so there may be offset gaps between batches.
     pub is_compacted: bool,
     pub durability: Durability,
     pub producer_expiry_ms: i64,
-    /// How long files of a removed segment stay under another name.
+    /// How long the files of a deleted segment are kept with the `.deleted` suffix.
     pub file_delete_delay_ms: i64,
-    /// What is appended stays in memory for readers, as long as the cache has room.
+    /// Keep appended data in memory for readers, as far as the cache's capacity allows.
     pub keeps_tail: bool,
 }
 

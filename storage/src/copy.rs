@@ -1,8 +1,9 @@
-//! A log's folder is copied to another disk while the log is in use.
+//! Copies a log's directory to another disk while the log is in use.
 //!
-//! Bytes are copied as they lie, so that the copy has the same offsets, epochs, times and indexes. What is copied of a log in
-//! use no longer changes there: sealed segments, and of others what is durable. After a compaction it begins anew. When the log
-//! is closed, the rest is copied, and what the log no longer has goes.
+//! Files are copied byte for byte, so offsets, leader epochs, timestamps and indexes are preserved. While the
+//! log is in use, only stable data is copied: sealed segments, and the durable part of the others. A
+//! compaction restarts the copy. Once the log is closed, the rest is copied, and files that the log no longer
+//! has are removed from the destination.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,30 +14,30 @@ use crate::disk::{BLOCK_BYTES, Class, Disk, Entry, LocalFuture, Mode, Sync};
 use crate::format::{PARTITION_METADATA, SegmentFile, segment_file_name};
 use crate::log::Log;
 
-/// Awaited after each step with the bytes it moved. An error ends the copying.
+/// Awaited after each step with the number of bytes copied. An error aborts the copy.
 pub type Pause = Rc<dyn Fn(usize) -> LocalFuture<'static, Result<(), Error>>>;
 
-/// Of a segment, what no longer changes but by compaction.
+/// The part of a segment that only compaction can still change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lasting {
     pub base_offset: i64,
-    /// Durable content.
+    /// Size of the durable content.
     pub bytes: u32,
-    /// All its files last.
+    /// The segment is sealed, so all its files are stable.
     pub is_sealed: bool,
 }
 
-/// A folder on its way to another disk.
+/// An in-progress copy of a log's directory to another disk.
 pub struct Copy {
     from: Place,
     to: Place,
     pause: Pause,
     class: Class,
-    /// Of the log, when it was last looked at.
+    /// The log's swap counter at the last check.
     swaps: u64,
-    /// Files that are there as they are to stay.
+    /// Files that have been copied completely.
     whole: BTreeSet<String>,
-    /// Of others, how many bytes are there.
+    /// Bytes copied so far, per file.
     begun: BTreeMap<String, u64>,
 }
 
@@ -59,7 +60,7 @@ impl Place {
 }
 
 impl Copy {
-    /// Nothing may be there under the name `to`.
+    /// The destination `to` must not exist yet.
     pub fn new(from: (Rc<dyn Disk>, String), to: (Rc<dyn Disk>, String), pause: Pause) -> Self {
         let place = |(disk, folder)| Place { disk, folder };
         Self {
@@ -73,7 +74,7 @@ impl Copy {
         }
     }
 
-    /// Copies what lasts of the log and was not copied before. Says how many bytes that were.
+    /// Copies the log's stable data that has not been copied yet. Returns the number of bytes copied.
     pub async fn catch_up(&mut self, log: &Log) -> Result<u64, Error> {
         if self.from.list().await?.is_empty() {
             return Ok(0);
@@ -94,7 +95,8 @@ impl Copy {
         Ok(copied)
     }
 
-    /// Of a closed log, makes the copy whole and durable: somebody waits. False: the log has no folder, and needs none.
+    /// Finishes the copy of a closed log and fsyncs it, at foreground I/O priority. Returns false if the log
+    /// has no directory and so needs no copy.
     pub async fn complete(&mut self, log: &Log) -> Result<bool, Error> {
         let entries = self.from.list().await?;
         if entries.is_empty() {
@@ -116,7 +118,7 @@ impl Copy {
         Ok(true)
     }
 
-    /// What was copied before a compaction is something else now.
+    /// Discards all progress if compaction has replaced segments since the last check.
     fn look_at(&mut self, log: &Log) {
         if self.swaps != log.swaps() {
             self.swaps = log.swaps();
@@ -125,7 +127,7 @@ impl Copy {
         }
     }
 
-    /// The folder, and in it first whose it is.
+    /// Creates the destination directory and copies `partition.metadata` before any other file.
     async fn begin(&mut self) -> Result<(), Error> {
         if self.whole.contains(PARTITION_METADATA) {
             return Ok(());
@@ -138,10 +140,11 @@ impl Copy {
         self.to.disk.sync_dir("").await.map_err(failed)
     }
 
-    /// Copies a file to its end, or as far as it lasts, from where the copy ends. Fine if it is gone.
+    /// Continues copying a file up to `stable_bytes`, or to its end if that is `None`. A missing source file
+    /// is not an error.
     async fn copy(&mut self, name: &str, lasting: Option<u64>) -> Result<u64, Error> {
         let begun = self.begun.get(name).copied().unwrap_or(0);
-        // The last block is still written to.
+        // Skip the last, partial block, which is still being rewritten.
         let end = lasting.map_or(u64::MAX, |bytes| bytes - bytes % BLOCK_BYTES as u64);
         if self.whole.contains(name) || begun >= end {
             return Ok(0);
@@ -182,7 +185,8 @@ impl Copy {
     }
 }
 
-/// Of a sealed segment. Content last: who finds it finds its indexes.
+/// The files of a sealed segment. The `.log` is copied last, so that its presence implies that of its
+/// indexes.
 const FILES: [SegmentFile; 5] = [
     SegmentFile::OffsetIndex,
     SegmentFile::TimeIndex,
@@ -191,7 +195,7 @@ const FILES: [SegmentFile; 5] = [
     SegmentFile::Log,
 ];
 
-/// What is read and written before others get their turn.
+/// Bytes copied per step before yielding to other tasks.
 const STEP_BYTES: usize = 512 << 10;
 
 #[cfg(test)]
@@ -236,7 +240,7 @@ mod tests {
                     log.upkeep().await;
                     copy.catch_up(&log).await.unwrap();
                 }
-                // Segments that leave after they were copied.
+                // Delete segments that were already copied.
                 log.delete_before(60, 0).unwrap();
                 append(&log, 3);
                 log.close().await.unwrap();

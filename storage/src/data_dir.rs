@@ -1,7 +1,7 @@
-//! Layout of a data directory: which folders are partitions, and whose directory it is.
+//! The layout of a data directory: its partition directories and its identity.
 //!
-//! The lock itself (a POSIX record lock on [`format::LOCK`], held as long as the process lives) is taken by
-//! whoever opens the directory for real, before any of this; Kafka locks the same file the same way.
+//! The caller that opens a real data directory first locks it, with a POSIX record lock on [`format::LOCK`]
+//! held for the life of the process. Kafka locks the same file in the same way.
 
 use protocol::ids::Uuid;
 
@@ -12,7 +12,7 @@ use crate::checkpoint::{
 use crate::disk::Disk;
 use crate::format::{self, Damage};
 
-/// A partition's folder, by its name.
+/// The parsed name of a partition directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Folder {
     pub topic: String,
@@ -23,44 +23,44 @@ pub struct Folder {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FolderState {
     InUse,
-    /// `-delete`: renamed away, to be removed.
+    /// `-delete`: renamed and pending deletion.
     Deleted,
-    /// `-future`: a copy that is to replace the one in another data directory.
+    /// `-future`: a future replica that will replace the one in another data directory.
     Future,
-    /// `-stray`: a partition that was not meant to be on this broker.
+    /// `-stray`: a partition that is not assigned to this broker.
     Stray,
 }
 
-/// What is in a data directory, each sorted by name.
+/// The subdirectories of a data directory. Each list is sorted by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Listing {
-    /// In use, with the folder's name.
+    /// Partitions in use, with their directory names.
     pub partitions: Vec<(String, Folder)>,
-    /// Renamed away in one way or another.
+    /// Directories with a `-delete`, `-future` or `-stray` suffix.
     pub set_aside: Vec<(String, Folder)>,
-    /// Folders that belong to nobody we know. Left alone, and reported.
+    /// Unrecognized directories. They are reported and left untouched.
     pub unknown: Vec<String>,
 }
 
-/// `plain-0`
+/// A partition's directory name, such as `plain-0`.
 pub fn folder_name(topic: &str, partition: i32) -> String {
     format!("{topic}-{partition}")
 }
 
-/// `plain-0.fff1961972b1451dbbad90ad5fe762e0-delete`: what a folder is renamed to, with a fresh id
-/// so that it never collides. The topic is cut if a file name cannot hold all of it.
+/// A directory name with a state suffix, such as `plain-0.fff1961972b1451dbbad90ad5fe762e0-delete`. A fresh
+/// `id` keeps it unique. The topic is shortened if the name would be too long.
 pub fn folder_name_aside(topic: &str, partition: i32, state: FolderState, id: Uuid) -> String {
     let Some((_, suffix)) = SUFFIXES.iter().find(|(known, _)| *known == state) else {
         return folder_name(topic, partition);
     };
     let tail = format!("-{partition}.{:032x}{suffix}", u128::from_be_bytes(id.0));
     let room = FILE_NAME_BYTES_MAX - tail.len();
-    // Topic names are ASCII, so a cut is never within a character; if not, the whole character goes.
+    // Topic names are ASCII. Should one not be, shorten it at a character boundary.
     let cut = (0..=topic.len().min(room)).rev().find(|at| topic.is_char_boundary(*at)).unwrap_or(0);
     format!("{}{tail}", &topic[..cut])
 }
 
-/// None for a name that is not a partition's.
+/// Returns `None` if `name` is not the name of a partition directory.
 pub fn parse_folder_name(name: &str) -> Option<Folder> {
     let aside = SUFFIXES.iter().find_map(|(state, suffix)| {
         let (partition, id) = name.strip_suffix(suffix)?.rsplit_once('.')?;
@@ -70,12 +70,12 @@ pub fn parse_folder_name(name: &str) -> Option<Folder> {
     let (state, plain) = aside.unwrap_or((FolderState::InUse, name));
     let (topic, digits) = plain.rsplit_once('-')?;
     let partition: i32 = digits.parse().ok()?;
-    // One spelling only, or `a-0` and `a-00` would be the same partition.
+    // Accept only the canonical spelling, or `a-0` and `a-00` would be the same partition.
     let is_canonical = partition >= 0 && partition.to_string() == digits;
     (is_canonical && is_topic_name(topic)).then(|| Folder { topic: topic.to_owned(), partition, state })
 }
 
-/// Finds the partitions of a data directory.
+/// Lists the partition directories in a data directory.
 pub async fn list_partitions(disk: &dyn Disk) -> Result<Listing, Error> {
     let mut listing = Listing::default();
     for entry in disk.list("").await.map_err(|error| Error::io("", error))? {
@@ -83,7 +83,7 @@ pub async fn list_partitions(disk: &dyn Disk) -> Result<Listing, Error> {
             continue;
         }
         match parse_folder_name(&entry.name) {
-            // The controller's, who opens it by itself.
+            // The controller opens the metadata log itself.
             _ if entry.name == format::METADATA_LOG => listing.unknown.push(entry.name),
             Some(folder) if folder.state == FolderState::InUse => {
                 listing.partitions.push((entry.name, folder))
@@ -95,8 +95,8 @@ pub async fn list_partitions(disk: &dyn Disk) -> Result<Listing, Error> {
     Ok(listing)
 }
 
-/// Makes the directory ours, or proves that it is. A directory without an identity gets one, with
-/// `fresh_id` as its directory id; one of another cluster or node is refused.
+/// Verifies that the data directory belongs to this cluster and node, and fails otherwise. A directory
+/// without an identity gets one, with `fresh_id` as its directory id.
 pub async fn identify(
     disk: &dyn Disk,
     cluster_id: &str,
@@ -125,7 +125,7 @@ pub async fn identify(
     Ok(facts)
 }
 
-/// Whose directory it is, if it has been said.
+/// Reads `meta.properties`, if it exists.
 pub async fn read_identity(disk: &dyn Disk) -> Result<Option<MetaProperties>, Error> {
     let path = format::META_PROPERTIES;
     let Some(bytes) = read_whole(disk, path, META_PROPERTIES_BYTES_MAX).await? else { return Ok(None) };

@@ -1,4 +1,4 @@
-//! What this crate needs of a disk. The only way it touches files.
+//! The disk interface through which this crate does all its file access.
 //!
 //! Paths are relative to one data directory and use `/`. All futures are local to one core.
 
@@ -20,50 +20,51 @@ pub type LocalFuture<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// An existing file, read and write, past the page cache: writes are block-aligned.
+    /// An existing file, opened read-write with `O_DIRECT`. Writes must be block-aligned.
     Direct,
-    /// As `Direct`, created if it is not there. Its folder must be synced by the caller.
+    /// As `Direct`, but creates a missing file. The caller must fsync the directory.
     DirectCreate,
-    /// An existing file read through the page cache, any position: small files and sealed indexes.
+    /// An existing file, read through the page cache at any position. Used for small files and sealed
+    /// indexes.
     Buffered,
-    /// A new or truncated file written through the page cache, any position.
+    /// A new or truncated file, written through the page cache at any position.
     BufferedCreate,
 }
 
-/// Which queue of the device a request waits in.
+/// The I/O class of a request, which selects the queue that it waits in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
-    /// Appends somebody waits for.
+    /// Appends that a client is waiting for.
     Append,
-    /// Consumers reading what is no longer in memory.
+    /// Consumer reads of data that is no longer in memory.
     Read,
-    /// Recovery, prefilling, deleting.
+    /// Recovery, preallocation and deletion.
     Background,
 }
 
 /// Whether a write is on stable storage when it returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sync {
-    /// Data and the metadata needed to read it back are flushed (RWF_DSYNC).
+    /// The data, and the metadata needed to read it back, are on stable storage (`RWF_DSYNC`).
     Durable,
-    /// Only handed to the device; a later [`File::sync`] makes it durable.
+    /// Handed to the device only. A later [`File::sync`] makes it durable.
     Later,
-    /// Only handed to the kernel, which is cheapest: it outlives the process. No other write of the file that may touch the
-    /// same 2 MiB goes on beside it, unless it is of this kind too.
+    /// Handed to the kernel only, which is cheapest and survives a process crash. Concurrent writes that may
+    /// touch the same 2 MiB of the file must be of this kind too.
     Kernel,
 }
 
-/// One entry of a folder.
+/// A directory entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub name: String,
     pub is_dir: bool,
     pub bytes: u64,
-    /// When it was last written to, in milliseconds since the epoch.
+    /// Modification time in milliseconds since the Unix epoch.
     pub modified_ms: i64,
 }
 
-/// Room on the filesystem that holds the data directory.
+/// Size and free space of the filesystem that holds the data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
     pub total_bytes: u64,
@@ -72,30 +73,30 @@ pub struct Space {
 
 /// One data directory. Object-safe; one per core and directory.
 pub trait Disk {
-    /// An empty block-aligned buffer with room for at least `bytes`; from registered memory where
-    /// there is some.
+    /// An empty block-aligned buffer with a capacity of at least `bytes`, from registered memory if
+    /// available.
     fn buffer(&self, bytes: usize) -> Buffer;
     fn open(&self, path: &str, mode: Mode) -> LocalFuture<'_, io::Result<Rc<dyn File>>>;
-    /// Entries of a folder, sorted by name. An empty path is the data directory itself.
+    /// Lists a directory, sorted by name. The empty path is the data directory itself.
     fn list(&self, path: &str) -> LocalFuture<'_, io::Result<Vec<Entry>>>;
-    /// Creates a folder whose parent exists; fine if it is already there.
+    /// Creates a directory whose parent exists. Succeeds if the directory already exists.
     fn create_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>>;
-    /// Atomic; replaces `to` if it is a file.
+    /// Renames atomically, replacing `to` if it is a file.
     fn rename(&self, from: &str, to: &str) -> LocalFuture<'_, io::Result<()>>;
-    /// Removes a file or an empty folder.
+    /// Removes a file or an empty directory.
     fn remove(&self, path: &str) -> LocalFuture<'_, io::Result<()>>;
-    /// Makes creations, renames and removals in this folder durable.
+    /// Fsyncs a directory, which makes creations, renames and removals in it durable.
     fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>>;
     fn space(&self) -> io::Result<Space>;
 }
 
 /// An open file. Dropping the last handle closes it.
-#[allow(clippy::len_without_is_empty, reason = "a length that costs a system call")]
+#[allow(clippy::len_without_is_empty, reason = "the length costs a system call")]
 pub trait File {
-    /// Up to `bytes` bytes from any `position`; fewer only at the end of the file.
+    /// Reads `bytes` bytes at any `position`. Returns fewer only at the end of the file.
     fn read_at(&self, position: u64, bytes: usize, class: Class) -> LocalFuture<'_, io::Result<Bytes>>;
-    /// Writes all of `data` or fails. On a direct file, position, length and memory are aligned
-    /// (memory comes from [`Disk::buffer`]). The write goes on if the future is dropped.
+    /// Writes all of `data` or fails. With `O_DIRECT`, position, length and memory must be block-aligned (use
+    /// [`Disk::buffer`]). The write continues if the future is dropped.
     fn write_at(
         &self,
         position: u64,
@@ -103,11 +104,11 @@ pub trait File {
         sync: Sync,
         class: Class,
     ) -> LocalFuture<'_, io::Result<()>>;
-    /// Everything written is on stable storage. After an error the file must not be trusted again.
+    /// Fsyncs the file. After an error the file's content can no longer be trusted.
     fn sync(&self) -> LocalFuture<'_, io::Result<()>>;
-    /// Reserves space for `[position, position + bytes)` and grows the file to hold it; reads as zeros.
+    /// Preallocates `[position, position + bytes)`, extending the file if needed. New space reads as zeros.
     fn allocate(&self, position: u64, bytes: u64) -> LocalFuture<'_, io::Result<()>>;
-    /// Cuts (or grows with a hole) to `bytes`.
+    /// Truncates the file to `bytes`, or extends it with a hole.
     fn truncate(&self, bytes: u64) -> LocalFuture<'_, io::Result<()>>;
     /// Physical length in bytes.
     fn len(&self) -> LocalFuture<'_, io::Result<u64>>;

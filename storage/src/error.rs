@@ -1,27 +1,28 @@
-//! What can go wrong with a log. Turned into Kafka's error codes in one place of the broker.
+//! The errors of a log. The broker maps them to Kafka error codes in a single place.
 
 use std::io;
 use std::sync::Arc;
 
-/// Medium and state errors of one log.
+/// I/O and state errors of one log.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// The device or filesystem refused. After a failed write or flush the log is fenced.
+    /// The device or filesystem returned an error. A failed write or fsync fences the log.
     #[error("{path}: {source}")]
     Io { path: String, source: Arc<io::Error> },
-    /// Something could not be had, and nothing was written: open files, memory, room for a new file. Retriable.
-    #[error("{path}: {source}; it is tried again")]
+    /// A resource was unavailable (file descriptors, memory, or space for a new file) and nothing was
+    /// written. Retriable.
+    #[error("{path}: {source}; will retry")]
     Short { path: String, source: Arc<io::Error> },
-    /// Bytes below what was flushed are not what was written.
+    /// Data that was already durable differs from what was written.
     #[error("{path} at byte {position}: {found}")]
     Corrupt { path: String, position: u64, found: String },
-    /// The offset asked for is not in the log.
+    /// The requested offset is not in the log.
     #[error("offset {offset} is outside [{start}, {end}]")]
     OutOfRange { offset: i64, start: i64, end: i64 },
-    /// No room beyond the reserve; retriable.
+    /// No free space is left beyond the reserve. Retriable.
     #[error("no space left beyond the reserve")]
     Full,
-    /// An earlier write or flush failed; nothing more is accepted until restart.
+    /// An earlier write or fsync failed, so the log accepts no more writes until it is reopened.
     #[error("fenced after an earlier failure: {0}")]
     Fenced(String),
 }
@@ -31,7 +32,7 @@ impl Error {
         Self::Io { path: path.to_owned(), source: Arc::new(source) }
     }
 
-    /// Of an open, or the creation of a file or folder: what failed then wrote nothing.
+    /// Wraps an error from opening or creating a file or directory. Such a failure has written nothing.
     pub fn opening(path: &str, source: io::Error) -> Self {
         let is_short = matches!(source.kind(), io::ErrorKind::OutOfMemory | io::ErrorKind::WouldBlock)
             || lacks_room(&source)
@@ -42,7 +43,7 @@ impl Error {
         }
     }
 
-    /// There is no room: not a fault of the medium.
+    /// Whether the cause is a lack of disk space rather than a device fault.
     pub fn is_full(&self) -> bool {
         match self {
             Self::Full => true,
@@ -51,7 +52,8 @@ impl Error {
         }
     }
 
-    /// Nothing is wrong with what is stored, and the same may go well later: for want of room, open files or memory.
+    /// Whether the cause is a lack of disk space, file descriptors or memory. Stored data is intact, and a
+    /// retry may succeed.
     pub fn passes(&self) -> bool {
         match self {
             Self::Full | Self::Short { .. } => true,
@@ -65,13 +67,13 @@ pub(crate) fn is_shortage(error: &io::Error) -> bool {
     lacks_room(error) || lacks_files(error) || error.kind() == io::ErrorKind::OutOfMemory
 }
 
-/// On the device, or for whom or what limits are set to (`ulimit -f`).
+/// Whether the device is full, or a quota or file size limit (`ulimit -f`) is exceeded.
 fn lacks_room(error: &io::Error) -> bool {
     use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
     matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge)
 }
 
-/// Only an `open` says so, whatever it was a part of.
+/// Whether file descriptors ran out. Only `open` returns these errors, whichever operation it was part of.
 fn lacks_files(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
 }

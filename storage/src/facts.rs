@@ -1,4 +1,4 @@
-//! What a log, its segments and recovery need to know of a batch, on append and on replay alike.
+//! The batch metadata that logs, segments and recovery use, both on append and on replay.
 
 use protocol::records::batch::BatchView;
 use protocol::records::old::Entry;
@@ -6,7 +6,7 @@ use protocol::records::old::Entry;
 use crate::producers::{Batch, Marker, Producers};
 use crate::segment::aborted_index::{AbortedIndex, AbortedTransaction};
 
-/// What the log needs to know of a batch, apart from its bytes.
+/// The metadata of one record batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Facts {
     pub(crate) base_offset: i64,
@@ -17,7 +17,7 @@ pub(crate) struct Facts {
     pub(crate) writer: Writer,
 }
 
-/// Whose state a batch changes.
+/// The origin of a batch, which determines how it changes producer state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Writer {
     Nobody,
@@ -26,7 +26,7 @@ pub(crate) enum Writer {
 }
 
 impl Facts {
-    /// Of a whole entry of a log, whatever its magic. Its checksum is compared.
+    /// Parses a complete log entry of any magic version and verifies its checksum.
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, String> {
         let entry = Entry::parse(bytes).map_err(|error| error.to_string())?;
         entry.batch().verify_crc().map_err(|error| error.to_string())?;
@@ -34,7 +34,7 @@ impl Facts {
         Ok(Self { bytes: u32::try_from(entry.stored().len()).expect("lengths are 32-bit"), ..facts })
     }
 
-    /// None if its offsets contradict themselves.
+    /// Returns `None` if the batch's offsets are invalid.
     pub(crate) fn of(batch: &BatchView<'_>) -> Option<Self> {
         let last_offset = batch.base_offset().checked_add(i64::from(batch.last_offset_delta()))?;
         let is_sound =
@@ -49,12 +49,12 @@ impl Facts {
         })
     }
 
-    /// Whether a segment that begins there can hold it.
+    /// Whether the batch's offsets fit in a segment with this base offset.
     pub(crate) fn fits(&self, base_offset: i64) -> bool {
         self.last_offset.saturating_sub(base_offset) <= i64::from(i32::MAX)
     }
 
-    /// What the batch means for producers and aborted transactions: on append and on replay alike.
+    /// Updates producer state and the aborted transaction index for this batch, both on append and on replay.
     pub(crate) fn apply(&self, producers: &mut Producers, aborted: &mut AbortedIndex) {
         match &self.writer {
             Writer::Nobody => {}
@@ -100,7 +100,7 @@ impl Writer {
     }
 }
 
-/// The one record of a transaction's marker: key `version, type`, value `version, coordinator epoch`.
+/// Parses the single record of a transaction marker: key `version, type`, value `version, coordinator epoch`.
 fn marker(batch: &BatchView<'_>) -> Option<Marker> {
     let record = protocol::records::record::records(batch.records_bytes(), batch.count()).next()?.ok()?;
     let kind: [u8; 2] = record.key?.get(2..4)?.try_into().ok()?;

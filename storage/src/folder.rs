@@ -1,8 +1,9 @@
-//! A partition's folder as a whole: out of use, and away.
+//! Renames and deletes entire partition directories.
 //!
-//! It goes by another name, which no start takes for a partition. Some filesystems do not rename every folder: of an
-//! overlay, as containers have it, none that came with the image. Then its files go one by one, and last the one that says
-//! whose they are: until then a start knows what to do with the rest.
+//! A directory is deleted by renaming it to a name that startup does not load as a partition. Some
+//! filesystems cannot rename every directory: overlayfs, as used by containers, cannot rename one that came
+//! with the image. The files are then handled one by one, `partition.metadata` last, so that a startup in
+//! between can still identify the remaining files.
 
 use std::collections::VecDeque;
 use std::io;
@@ -12,8 +13,9 @@ use crate::Error;
 use crate::disk::Disk;
 use crate::format::PARTITION_METADATA;
 
-/// Takes a deleted log's folder out of use, durably: it is called `aside` from now on, or it is gone. What is left to do is to
-/// step through the [`Removal`], now or after a restart. Fine if it is not there.
+/// Durably takes a deleted log's directory out of use, by renaming it to `new_name` or else removing it. The
+/// caller then steps through the [`Removal`], now or after a restart. Succeeds if the directory does not
+/// exist.
 pub async fn delete(disk: &Rc<dyn Disk>, folder: &str, aside: String) -> Result<Removal, Error> {
     match disk.rename(folder, &aside).await {
         Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
@@ -26,7 +28,7 @@ pub async fn delete(disk: &Rc<dyn Disk>, folder: &str, aside: String) -> Result<
     Ok(Removal::of(Rc::clone(disk), aside))
 }
 
-/// Gives a folder another name, durably, with all that is in it.
+/// Durably renames a directory with all its content.
 pub async fn rename(disk: &dyn Disk, folder: &str, aside: &str) -> Result<(), Error> {
     let failed = |error| Error::io(folder, error);
     match disk.rename(folder, aside).await {
@@ -46,16 +48,16 @@ pub async fn rename(disk: &dyn Disk, folder: &str, aside: &str) -> Result<(), Er
     disk.sync_dir("").await.map_err(failed)
 }
 
-/// A deleted log's folder, removed step by step.
+/// The incremental removal of a deleted log's directory.
 pub struct Removal {
     disk: Rc<dyn Disk>,
     folder: String,
-    /// None before the folder was looked into.
+    /// The files left to remove, or `None` until the directory has been listed.
     files: Option<VecDeque<String>>,
 }
 
 impl Removal {
-    /// For a folder with a name that ends in `-delete`: what a restart finds of an unfinished removal.
+    /// Creates the removal of a directory, such as a `-delete` directory that a restart finds.
     pub fn of(disk: Rc<dyn Disk>, folder: String) -> Self {
         Self { disk, folder, files: None }
     }
@@ -64,7 +66,7 @@ impl Removal {
         &self.folder
     }
 
-    /// Removes one file, or at last the folder. Returns true when there is nothing left.
+    /// Removes one file, or finally the directory itself. Returns true when nothing is left.
     pub async fn step(&mut self) -> Result<bool, Error> {
         let failed = |error| Error::io(&self.folder, error);
         let files = match &mut self.files {
@@ -102,7 +104,7 @@ mod tests {
 
     const EXDEV: i32 = 18;
 
-    /// A folder that came with a container's image.
+    /// Simulates a directory that came with a container image.
     fn disk_that_renames_no_folder() -> MemoryDisk {
         let disk = MemoryDisk::new(1);
         for name in [PARTITION_METADATA, "0.log", "9.log"] {

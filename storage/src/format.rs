@@ -1,12 +1,13 @@
-//! Names, versions and sizes of every file in a data directory: the one place where a format changes.
+//! The names, versions and sizes of all files in a data directory. Format changes start here.
 //!
-//! All but the catalogue, the commit log and what is called `millstream-` are Apache Kafka's own, byte for byte.
+//! Except for the catalogue, the commit log and other files named `millstream-*`, all files match Apache
+//! Kafka's byte for byte.
 
 use std::fmt;
 
 use crate::Error;
 
-/// Positions in a segment are 32-bit signed in Kafka's files, so no segment is larger.
+/// Kafka's files store segment positions as signed 32-bit integers, which limits the segment size.
 pub const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
 /// Digits of an offset in a file name.
 const OFFSET_DIGITS: usize = 20;
@@ -21,60 +22,61 @@ pub const SNAPSHOT_VERSION: i16 = 1;
 pub const SNAPSHOT_HEADER_BYTES: usize = 10;
 pub const SNAPSHOT_ENTRY_BYTES: usize = 46;
 
-/// Of all `*-checkpoint` files.
+/// The version of all `*-checkpoint` files.
 pub const CHECKPOINT_VERSION: u32 = 0;
 pub const PARTITION_METADATA_VERSION: u32 = 0;
 pub const META_PROPERTIES_VERSION: u32 = 1;
 pub const CLEAN_SHUTDOWN_VERSION: u32 = 0;
 
 pub const CATALOGUE_MAGIC: [u8; 8] = *b"MSTRMCAT";
-/// Raise it whenever an archived type of `catalogue` changes. An older file is rebuilt, never converted.
+/// Raise this whenever an archived type in `catalogue` changes. An older file is rebuilt, never converted.
 pub const CATALOGUE_VERSION: u32 = 1;
 
 pub const COMMIT_LOG_MAGIC: [u8; 8] = *b"MSTRMCMT";
 pub const COMMIT_LOG_VERSION: u32 = 2;
 
-/// In a partition's folder.
+/// This and the following files are in a partition directory.
 pub const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";
 pub const PARTITION_METADATA: &str = "partition.metadata";
 
-/// Ours: which segments compaction has made, as they are.
+/// Millstream only: describes the segments written by compaction.
 pub const COMPACTED: &str = "millstream-compacted";
-/// A line a segment.
+/// Size limit of [`COMPACTED`], which has one line per segment.
 pub(crate) const COMPACTED_BYTES_MAX: usize = 16 << 20;
-/// Ours: how far a catalogue is believed, for the log was cut back.
+/// Millstream only: limits how far an older catalogue is trusted after the log was truncated.
 pub const TRUNCATED: &str = "millstream-truncated";
-/// Ours: the log start offset that DeleteRecords has acknowledged.
+/// Millstream only: the log start offset that DeleteRecords has acknowledged.
 pub const LOG_START: &str = "millstream-log-start";
 
-/// In the data directory.
+/// This and the following files are at the top of the data directory.
 pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 pub const LOG_STARTS: &str = "log-start-offset-checkpoint";
 pub const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 pub const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
 pub const META_PROPERTIES: &str = "meta.properties";
 pub const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
-/// There while the last run may have shown records that a power cut takes back.
+/// Present while the last run may have exposed records that a power loss can still lose.
 pub const UNSYNCED: &str = ".millstream_unsynced";
 pub const LOCK: &str = ".lock";
-/// Room that is put by for a full disk.
+/// A file that reserves space for use when the disk is full.
 pub const BALLAST: &str = "millstream-ballast";
-/// The metadata log's folder; not a partition like others.
+/// The metadata log's directory, which is not treated as a regular partition.
 pub const METADATA_LOG: &str = "__cluster_metadata-0";
 
-/// In the metadata log's folder: who leads it, and since when.
+/// In the metadata log's directory: its leader and leader epoch.
 pub const QUORUM_STATE: &str = "quorum-state";
 
-/// Where a file is written before it takes its real name.
+/// Suffix of a temporary file that is renamed once complete.
 pub const ASIDE: &str = ".tmp";
 
-/// Where compaction writes a segment, and its name until the old ones have lost theirs.
+/// Suffix of a segment that compaction is writing. It becomes [`SWAP`] until the old segments have been
+/// renamed.
 pub(crate) const CLEANED: &str = ".cleaned";
 pub(crate) const SWAP: &str = ".swap";
-/// Of a file that belongs to nothing any more.
+/// Suffix of a file that is pending deletion.
 pub(crate) const DELETED: &str = ".deleted";
 
-/// What a file of a segment holds.
+/// The kinds of file that make up a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SegmentFile {
     Log,
@@ -84,15 +86,15 @@ pub enum SegmentFile {
     Snapshot,
 }
 
-/// What is to become of a file: the last part of its name.
+/// The state of a segment file, as shown by the last suffix of its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fate {
     InUse,
-    /// Marked; nobody refers to it any more.
+    /// Pending deletion and no longer referenced.
     Deleted,
-    /// Compaction was writing it; worthless after a crash.
+    /// Compaction was still writing the file. Discarded after a crash.
     Cleaned,
-    /// Compaction finished it; a crash came before the old ones were removed.
+    /// Compaction finished the file, but crashed before removing the old segments.
     Swap,
 }
 
@@ -107,13 +109,13 @@ const SUFFIXES: [(SegmentFile, &str); 5] = [
 const FATES: [(Fate, &str); 4] =
     [(Fate::InUse, ""), (Fate::Deleted, DELETED), (Fate::Cleaned, CLEANED), (Fate::Swap, SWAP)];
 
-/// `00000000000000000042.timeindex` and the like.
+/// A segment file's name, such as `00000000000000000042.timeindex`.
 pub fn segment_file_name(base_offset: i64, file: SegmentFile) -> String {
     let suffix = SUFFIXES.iter().find(|(kind, _)| *kind == file).map_or("", |(_, suffix)| *suffix);
     format!("{base_offset:0OFFSET_DIGITS$}.{suffix}")
 }
 
-/// The opposite of [`segment_file_name`]; None for a name that belongs to no segment.
+/// The inverse of [`segment_file_name`]. Returns `None` if `name` is not a segment file.
 pub fn parse_segment_file_name(name: &str) -> Option<(i64, SegmentFile, Fate)> {
     let (digits, rest) = name.split_once('.')?;
     if digits.len() != OFFSET_DIGITS || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -126,7 +128,7 @@ pub fn parse_segment_file_name(name: &str) -> Option<(i64, SegmentFile, Fate)> {
     Some((offset, *file, *fate))
 }
 
-/// Why bytes are not what a file of this kind holds.
+/// The position and description of invalid data in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
     pub position: u64,
@@ -138,7 +140,7 @@ impl Damage {
         Self { position: position as u64, found: found.into() }
     }
 
-    /// The error to report, once the file is known.
+    /// Converts this into an error for the file at `path`.
     pub fn at(self, path: &str) -> Error {
         Error::Corrupt { path: path.to_owned(), position: self.position, found: self.found }
     }
@@ -152,9 +154,9 @@ impl fmt::Display for Damage {
 
 impl std::error::Error for Damage {}
 
-/// A big-endian number at a place whose bounds were checked.
+/// The `N` bytes of a number at position `at`. The caller has checked the bounds.
 pub(crate) fn number<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
-    bytes[at..at + N].try_into().expect("a slice of that length")
+    bytes[at..at + N].try_into().expect("the slice has N bytes")
 }
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
-//! A core's scheduler of durability for one data directory: one task, however many logs.
+//! Schedules the flushes of one core's logs in one data directory, using a single task for any number of
+//! logs.
 //!
-//! Logs with appends wait in one queue. Whenever no group commit is in flight, all of them are dispatched: a log
-//! with few pending bytes goes into the commit log's next group, one with many writes its segment directly.
+//! Logs with pending appends wait in one queue. Whenever no group commit is in flight, all of them are
+//! dispatched: a log with few pending bytes joins the commit log's next group, and one with many writes
+//! directly to its segment.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -16,33 +18,33 @@ use crate::commit_log::{CommitLog, GroupId, Staging};
 use crate::disk::LocalFuture;
 use crate::log::{Flushed, Log};
 
-/// A smaller write costs a device and its filesystem more than writing the bytes twice.
+/// A smaller direct write costs the device and filesystem more than writing the bytes twice.
 const DIRECT_BYTES_MIN: usize = 8 << 10;
-/// Up to so many pending bytes on the core the device keeps up, and the threshold is at its maximum.
+/// Up to this many pending bytes on the core, the device keeps up and the threshold is at its maximum.
 const LIGHT_LOAD_BYTES: usize = 128 << 10;
-/// While the commit log is busy, logs write directly only so many at a time, and the others wait. A flood of small
-/// writes would starve the very work that frees it.
+/// While the commit log is busy, only this many logs write directly at a time and the rest wait. A flood of
+/// small writes would starve the maintenance that frees the commit log.
 const BUSY_WRITES_MAX: usize = 8;
 
-/// Who owns a log, and acts on its flushes.
+/// Notifies a log's owner of its flushes.
 pub trait FlushObserver {
     fn flush_began(&self);
-    /// Also if it failed, or if there was nothing to do.
+    /// Also called if the flush failed or had nothing to do.
     fn flush_ended(self: Rc<Self>, log: &Rc<Log>, flushed: Flushed);
 }
 
 #[derive(Default)]
 pub struct GroupCommit {
     queue: RefCell<VecDeque<Scheduled>>,
-    /// See [`Log::is_stalled`].
+    /// Logs to retry at the next tick; see [`Log::is_stalled`].
     stalled: RefCell<Vec<Scheduled>>,
     waker: Cell<Option<Waker>>,
-    /// Logs that write directly, and what they had pending when they began.
+    /// The number of direct writes in flight, and the pending bytes that they started with.
     direct_writes: Cell<usize>,
     direct_bytes: Cell<usize>,
     /// A moving average of the pending bytes of all logs.
     load_bytes: Cell<usize>,
-    /// The head of the queue waits for a direct write to end.
+    /// The log at the head of the queue is waiting for a direct write to finish.
     is_held_back: Cell<bool>,
 }
 
@@ -59,8 +61,8 @@ struct Group {
 }
 
 impl GroupCommit {
-    /// Has [`Self::run`] make everything durable that was appended to a log, and will be before that is done. All
-    /// logs share one commit log, or have none.
+    /// Schedules a log, so that [`Self::run`] makes all its appends durable, including those that arrive in
+    /// the meantime. All logs share one commit log, or have none.
     pub fn schedule(&self, log: &Rc<Log>, observer: Rc<dyn FlushObserver>) {
         if !log.is_scheduled.replace(true) {
             self.enqueue(Scheduled { log: Rc::clone(log), observer });
@@ -78,7 +80,7 @@ impl GroupCommit {
         }
     }
 
-    /// To be called about twice a second: stalled logs try again.
+    /// Retries stalled logs. Call this about twice a second.
     pub fn tick(&self) {
         for Scheduled { log, observer } in self.stalled.take() {
             log.resume();
@@ -86,13 +88,13 @@ impl GroupCommit {
         }
     }
 
-    /// The scheduler's task. It never ends; dropping it fences the logs that are being flushed.
+    /// The scheduler's task. It never finishes; dropping it fences the logs that are being flushed.
     pub fn run(self: &Rc<Self>) -> LocalFuture<'static, ()> {
         let task = Task(Rc::clone(self));
         Box::pin(async move {
             let (this, direct) = (&*task.0, RefCell::new(FuturesUnordered::new()));
             let groups = this.commit_groups(|scheduled| direct.borrow().push(this.flush_directly(scheduled)));
-            // Polled after `groups`, which is the only one to add writes.
+            // Polled after `groups`, which is the only future that adds writes.
             let direct_writes = poll_fn(|context| {
                 while let Poll::Ready(Some(())) = direct.borrow_mut().poll_next_unpin(context) {}
                 Poll::<()>::Pending
@@ -126,9 +128,9 @@ impl GroupCommit {
         .await;
     }
 
-    /// Takes logs from the queue until the group is full, or they have to wait.
+    /// Dispatches queued logs until the group is full or the remaining logs have to wait.
     fn dispatch(&self, group: &mut Group, flush_directly: &impl Fn(Scheduled)) {
-        // Not after each direct write: the queue may be long.
+        // Do not measure again after each direct write, because the queue may be long.
         let load_bytes = if self.is_held_back.take() { self.load_bytes.get() } else { self.measure_load() };
         loop {
             let Some(scheduled) = self.queue.borrow_mut().pop_front() else { return };
@@ -156,8 +158,8 @@ impl GroupCommit {
         }
     }
 
-    /// Pending bytes are throughput times latency, so they rise steeply as the device runs out of bandwidth,
-    /// whatever its speed.
+    /// Updates and returns the load estimate. Pending bytes equal throughput times latency, so they rise
+    /// steeply as a device of any speed runs out of bandwidth.
     fn measure_load(&self) -> usize {
         let queued: usize = self.queue.borrow().iter().map(|scheduled| scheduled.log.pending_bytes()).sum();
         let load_bytes = (3 * self.load_bytes.get() + queued + self.direct_bytes.get()) / 4;
@@ -194,14 +196,15 @@ impl GroupCommit {
     }
 }
 
-/// The most pending bytes of one log that go to the commit log. It falls in proportion as the load rises: under
-/// a light load latency counts, under a heavy one that bytes are written only once.
+/// The most pending bytes that one log may send to the commit log. The limit is inversely proportional to the
+/// load: under light load latency matters most, and under heavy load writing each byte only once.
 fn threshold(bytes_max: usize, load_bytes: usize) -> usize {
     let scaled = bytes_max * LIGHT_LOAD_BYTES / load_bytes.max(LIGHT_LOAD_BYTES);
     scaled.max(DIRECT_BYTES_MIN).min(bytes_max)
 }
 
-/// Observers may own the scheduler, so its queues must not outlive its task.
+/// Clears the queues when the task is dropped. Observers may own the scheduler, so the queues could otherwise
+/// form a reference cycle.
 struct Task(Rc<GroupCommit>);
 
 impl Drop for Task {

@@ -1,11 +1,12 @@
-//! Which leader epoch began at which offset: where the histories of two replicas part.
+//! The leader epoch cache: the start offset of each epoch, used to find where two replicas diverge.
 
 use crate::checkpoint::EpochStart;
 
-/// Asks for no epoch. Any other that is too low is answered with itself, as Kafka does.
+/// The undefined epoch, which has no end offset. Any other epoch below the first known one is returned
+/// unchanged, as in Kafka.
 const NO_EPOCH: i32 = -1;
 
-/// The epochs of one log. Usually one or two; empty, it owns no memory.
+/// The leader epochs of one log, usually one or two. Allocates nothing when empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaderEpochs {
     /// Invariant: epochs and start offsets both increase strictly.
@@ -13,7 +14,8 @@ pub struct LeaderEpochs {
 }
 
 impl LeaderEpochs {
-    /// From a file. Entries that contradict later ones are dropped, as on assignment.
+    /// Builds the cache from saved entries. Entries that conflict with later ones are dropped, as in
+    /// [`Self::assign`].
     pub fn new(entries: impl IntoIterator<Item = EpochStart>) -> Self {
         let mut epochs = Self::default();
         for entry in entries {
@@ -22,8 +24,8 @@ impl LeaderEpochs {
         epochs
     }
 
-    /// A batch of this epoch is in the log at `offset`. Returns true if that changed something that
-    /// has to be saved.
+    /// Records that the log has a batch of `epoch` at `offset`. Returns true if the cache changed and has to
+    /// be saved.
     pub fn assign(&mut self, epoch: i32, offset: i64) -> bool {
         if epoch < 0 || offset < 0 {
             return false;
@@ -34,14 +36,14 @@ impl LeaderEpochs {
         let contradicts = |entry: &EpochStart| entry.epoch > epoch || entry.start_offset >= offset;
         let kept = self.entries.iter().position(contradicts).unwrap_or(self.entries.len());
         self.entries.truncate(kept);
-        // Where a leader of no batch is between two of the same epoch, it goes on.
+        // If the removed epochs had no batches and the previous entry has this epoch, that entry continues.
         if self.latest() != Some(epoch) {
             self.entries.push(EpochStart { epoch, start_offset: offset });
         }
         true
     }
 
-    /// From `from` up to, and without, `before` they are those of another one.
+    /// Copies the entries of `other` that start in `[from, before)`.
     pub fn go_on_as(&mut self, other: &Self, from: i64, before: i64) {
         for entry in other.entries.iter().filter(|entry| (from..before).contains(&entry.start_offset)) {
             self.assign(entry.epoch, entry.start_offset);
@@ -52,8 +54,8 @@ impl LeaderEpochs {
         self.entries.last().map(|entry| entry.epoch)
     }
 
-    /// The largest epoch of this log that is not above `epoch`, and where it ends. None if `epoch`
-    /// is above all that is known, or nothing is known.
+    /// The largest known epoch that is not above `epoch`, and its end offset. `None` if `epoch` is above all
+    /// known epochs or the cache is empty.
     pub fn end_offset_for(&self, epoch: i32, log_end: i64) -> Option<(i32, i64)> {
         if epoch == NO_EPOCH {
             return None;
@@ -63,7 +65,7 @@ impl LeaderEpochs {
         }
         let after = self.entries.partition_point(|entry| entry.epoch <= epoch);
         let higher = self.entries.get(after)?;
-        // Kafka: an epoch below the first known one is answered with itself and the first start.
+        // Kafka: for an epoch below the first known one, return that epoch and the first start offset.
         let floor = after.checked_sub(1).map_or(epoch, |at| self.entries[at].epoch);
         Some((floor, higher.start_offset))
     }
@@ -74,7 +76,7 @@ impl LeaderEpochs {
         after.checked_sub(1).map(|at| self.entries[at].epoch)
     }
 
-    /// The log now ends at `end_offset`. Returns true if that changed something.
+    /// Removes the epochs that start at or after `end_offset`. Returns true if the cache changed.
     pub fn truncate_end(&mut self, end_offset: i64) -> bool {
         let kept = self.entries.partition_point(|entry| entry.start_offset < end_offset);
         let is_changed = kept < self.entries.len();
@@ -82,8 +84,8 @@ impl LeaderEpochs {
         is_changed
     }
 
-    /// The log now starts at `start_offset`; the epoch that reigns there starts there too. Returns
-    /// true if that changed something.
+    /// Removes the epochs before the one that contains `start_offset`, and makes that one start there.
+    /// Returns true if the cache changed.
     pub fn truncate_start(&mut self, start_offset: i64) -> bool {
         let after = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
         let Some(reigning) = after.checked_sub(1) else { return false };
@@ -97,7 +99,7 @@ impl LeaderEpochs {
         self.entries = Vec::new();
     }
 
-    /// Oldest first: what the checkpoint holds.
+    /// The entries, oldest first, as stored in the checkpoint file.
     pub fn entries(&self) -> &[EpochStart] {
         &self.entries
     }
@@ -133,7 +135,7 @@ mod tests {
         assert_eq!(starts(&epochs_of(&[(0, 0), (2, 10), (1, 20)])), [(0, 0), (1, 20)]);
         assert_eq!(starts(&epochs_of(&[(0, 0), (2, 10), (3, 5)])), [(0, 0), (3, 5)]);
         assert_eq!(starts(&epochs_of(&[(2, 10), (2, 5)])), [(2, 5)]);
-        assert_eq!(starts(&epochs_of(&[(2, 10), (4, 20), (2, 20)])), [(2, 10)], "nothing was written in 4");
+        assert_eq!(starts(&epochs_of(&[(2, 10), (4, 20), (2, 20)])), [(2, 10)], "epoch 4 has no batches");
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! One partition's log on disk: segments, indexes, recovery, producer state. Knows no requests, no
-//! leaders and no clock; time and scheduling are its caller's. All files are reached through
-//! [`disk::Disk`], which the reactor implements for real and [`disk::memory`] for tests.
+//! The on-disk log of one partition: segments, indexes, recovery and producer state. This crate knows nothing
+//! of requests, leaders or clocks; the caller supplies the time and schedules the work. All file access goes
+//! through [`disk::Disk`], which the reactor implements for real disks and [`disk::memory`] for tests.
 
 pub mod buffer;
 pub mod cache;

@@ -1,14 +1,15 @@
-//! One partition's log: an ordered list of segments, of which the last takes appends. Lives on one core.
+//! One partition's log: an ordered list of segments, the last of which accepts appends. A log belongs to one
+//! core.
 //!
-//! The life of a batch: [`Log::append`] gives it its offset and copies it into the tail, at once. A flush makes it
-//! durable, in the core's commit log or in its segment; [`Log::durable`] resolves; from then on [`Log::read`] finds
-//! it. It leaves the tail when it is written to its segment. What is not urgent (space ahead of the content, sealing
-//! what was rolled, removing what was deleted) is [`Log::upkeep`]. The caller says when each of them runs; there is
-//! no clock and no task in here.
+//! [`Log::append`] synchronously assigns a batch its offsets and copies it into the in-memory tail. A flush
+//! makes the batch durable, in the core's commit log or in its segment. [`Log::durable`] then resolves, and
+//! [`Log::read`] can return the batch. The batch leaves the tail when it is written to its segment.
+//! [`Log::maintain`] does the work that is not urgent: preallocation, sealing rolled segments and removing
+//! deleted ones. The caller decides when each of these runs; a log has no clock and spawns no task.
 //!
-//! After a failed write or flush the log is fenced: what is durable is still read, nothing is accepted until
-//! the log is opened anew. A full disk is no failure: what had no room is taken back and may be tried again. Nor does it
-//! matter if a file beside the records cannot be written: it is made later.
+//! A failed write or fsync fences the log: durable data stays readable, but appends are rejected until the
+//! log is reopened. A full disk does not fence it: the appends that did not fit are rolled back and can be
+//! retried. Neither does a failure to write an auxiliary file, such as an index, which is written later.
 
 mod activity;
 mod ahead;
@@ -68,17 +69,17 @@ use crate::producers::{Producer, Producers};
 use crate::recovery::Cut;
 use crate::segment::{OnDisk, Open, Segment};
 
-/// Which partition a log is of.
+/// Identifies the partition that a log belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogDir {
     pub topic: String,
     pub partition: i32,
-    /// Zero: not known; then no identity file is written and none is compared.
+    /// Zero if unknown. `partition.metadata` is then neither written nor checked.
     pub topic_id: Uuid,
 }
 
 impl LogDir {
-    /// `<topic>-<partition>`, below the data directory.
+    /// The log's directory, `<topic>-<partition>`, relative to the data directory.
     pub fn folder(&self) -> String {
         folder_name(&self.topic, self.partition)
     }
@@ -107,77 +108,79 @@ pub struct Log {
     cache: Rc<TailCache>,
     tails: Rc<Shelf>,
     windows: Rc<Shelf>,
-    /// Made for the first who reads old records.
+    /// Read-ahead state, created on the first read of old records.
     ahead: OnceCell<Box<Ahead>>,
     dir: LogDir,
     config: RefCell<Rc<LogConfig>>,
-    /// Shared by all logs of a data directory.
+    /// The disk-full flag, shared by all logs of a data directory.
     is_full: RefCell<Option<Rc<Cell<bool>>>>,
     state: RefCell<State>,
     waiting: Waiting,
     /// Set if the core has a commit log.
     committer: OnceCell<Box<Committer>>,
-    /// It is in the queue of a [`GroupCommit`](crate::group_commit::GroupCommit), or being flushed by it.
+    /// The log is queued in a [`GroupCommit`](crate::group_commit::GroupCommit) or being flushed by it.
     pub(crate) is_scheduled: Cell<bool>,
-    /// Up to here commit logs of earlier runs may have what the log has.
+    /// Commit logs of earlier runs may hold this log's batches up to this offset.
     left_offset: Cell<i64>,
 }
 
-/// Never borrowed across an await.
+/// The mutable state of a log. Never borrowed across an await.
 struct State {
-    /// By base offset; never empty. The last one is open, and so are those not yet sealed before it.
+    /// Sorted by base offset and never empty. The last segment is open, as are earlier ones that are not
+    /// sealed yet.
     segments: Vec<Segment>,
-    /// No segment before this one is open.
+    /// No segment before this index is open.
     first_open: usize,
     start_offset: i64,
-    /// When the start last moved.
+    /// When the log start offset last changed.
     start_moved_ms: i64,
-    /// No crash takes the start below this.
+    /// The log start offset is at least this after any crash.
     saved_start_offset: i64,
-    /// Upkeep is to save the start.
+    /// Maintenance has to save the log start offset.
     wants_start_saved: bool,
     end_offset: i64,
     durable_offset: i64,
-    /// Followers were given batches up to here.
+    /// Followers have fetched batches up to this offset.
     replicated_offset: i64,
-    /// Where the latest write to a segment ends.
+    /// The end offset of the latest segment write.
     last_write_offset: i64,
     producers: Producers,
     epochs: LeaderEpochs,
-    /// The epochs' file is behind.
+    /// The leader epoch checkpoint file is out of date.
     epochs_changed: bool,
-    /// What each producer was before its batches that are not yet synced in their segments, oldest first.
+    /// The producer state before each batch that is not yet fsynced in its segment, oldest first.
     undo: VecDeque<Undo>,
     fence: Option<Error>,
-    /// Part of a flush that was taken back may still be on disk.
+    /// Part of a flush that was rolled back may still be on disk.
     has_remains: bool,
     has_folder: bool,
     /// See [`Log::is_stalled`].
     is_stalled: bool,
     activities: Activities,
-    /// Segments that are no longer part of the log, oldest first.
+    /// Segments that were removed from the log and whose files are not yet renamed, oldest first.
     doomed: VecDeque<Doomed>,
-    /// Those of them that a power cut could still shorten: until they are synced or gone, their names must not
-    /// be followed by another.
+    /// Removed segments that a power loss could still shorten. No later segment file may be created until
+    /// they are fsynced or deleted.
     doomed_unsynced: Vec<DoomedUnsynced>,
-    /// Files that have lost their names, oldest first, until their time has come.
+    /// Segments renamed to `.deleted` that are waiting for their deletion delay, oldest first.
     aside: VecDeque<Aside>,
-    /// Upkeep met a full disk; not tried again before something was written.
+    /// Maintenance hit a full disk and is paused until a write succeeds.
     upkeep_refused: bool,
-    /// Even a removal had no room: for the file that must be there before the last one goes.
+    /// Segment removal also hit a full disk, for example when creating the file that must exist before the
+    /// last segment is deleted.
     removal_refused: bool,
     readers: files::Readers,
-    /// The snapshot of the last clean end. Of no use once there is a newer one.
+    /// Offset of the producer snapshot from the last clean close. It is obsolete once a newer one exists.
     stray_snapshot: Option<NonZero<i64>>,
-    /// Most have none, and there are many logs.
+    /// Boxed, because there are many logs and most never need it.
     unusual: Option<Box<Unusual>>,
 }
 
 #[derive(Default)]
 struct Unusual {
-    /// What recovery has to say, until somebody asks.
+    /// Truncations made by recovery, kept until the caller collects them.
     cuts: Vec<Cut>,
-    /// Upkeep that failed and is tried again.
+    /// Maintenance jobs that failed and will be retried.
     late: Vec<Late>,
     refused: Refused,
 }
@@ -185,7 +188,7 @@ struct Unusual {
 struct Undo {
     last_offset: i64,
     producer_id: i64,
-    /// Epoch and sequence of the batch, if it has one.
+    /// Producer epoch and base sequence of the batch, if it has them.
     sequence: Option<(i16, i32)>,
     before: Option<Producer>,
 }
@@ -201,17 +204,17 @@ impl Log {
         self.state.borrow().end_offset
     }
 
-    /// Everything below is as durable as the log's [`Durability`] asks, and may be read.
+    /// Everything below this offset is as durable as the log's [`Durability`] requires, and may be read.
     pub fn durable_offset(&self) -> i64 {
         self.state.borrow().durable_offset
     }
 
-    /// Content of all segments.
+    /// Total size of the batches in all segments.
     pub fn size_bytes(&self) -> u64 {
         self.state.borrow().segments.iter().map(|segment| u64::from(segment.bytes)).sum()
     }
 
-    /// No more than so many bytes lie from an offset on. Counted up to `bytes_max`.
+    /// An upper bound on the bytes stored from `offset` on, capped at `bytes_max`.
     pub fn bytes_from(&self, offset: i64, bytes_max: usize) -> usize {
         let state = self.state.borrow();
         let mut bytes = 0;
@@ -228,7 +231,7 @@ impl Log {
         &self.dir
     }
 
-    /// Oldest first.
+    /// The segments, oldest first.
     pub fn segments(&self) -> Vec<SegmentInfo> {
         let state = self.state.borrow();
         let ends = state.segments.iter().skip(1).map(|next| next.base_offset).chain([state.end_offset]);
@@ -243,7 +246,7 @@ impl Log {
         state.segments.iter().zip(ends).enumerate().map(info).collect()
     }
 
-    /// What of its segments no longer changes, but by compaction. Oldest first.
+    /// The part of each segment that only compaction can still change, oldest first.
     pub fn lasting(&self) -> Vec<Lasting> {
         let lasting = |segment: &Segment| Lasting {
             base_offset: segment.base_offset,
@@ -253,7 +256,7 @@ impl Log {
         self.state.borrow().segments.iter().map(lasting).collect()
     }
 
-    /// Another number when compaction has put segments in the place of others.
+    /// A counter that changes whenever compaction or truncation replaces segment files.
     pub(crate) fn swaps(&self) -> u64 {
         self.state.borrow().activities.swaps()
     }
@@ -262,23 +265,25 @@ impl Log {
         self.is_running(Activity::Compact)
     }
 
-    /// Whether a [`GroupCommit`](crate::group_commit::GroupCommit) is still to flush it.
+    /// Whether a [`GroupCommit`](crate::group_commit::GroupCommit) has yet to flush this log.
     pub fn is_scheduled(&self) -> bool {
         self.is_scheduled.get()
     }
 
-    /// State of idempotent and transactional producers, up to the log's end. Not to be held across an await.
+    /// The state of idempotent and transactional producers at the log end offset. Do not hold it across an
+    /// await.
     pub fn producers(&self) -> Ref<'_, Producers> {
         Ref::map(self.state.borrow(), |state| &state.producers)
     }
 
-    /// Up to where a reader of committed records may go: every transaction below it is decided, and its marker lies
-    /// below the high watermark, so that the decision cannot be lost.
+    /// The last stable offset, which limits `read_committed` consumers. Every transaction below it is
+    /// complete and has its marker below the high watermark, so its outcome cannot be lost.
     pub fn last_stable_offset(&self, high_watermark: i64) -> i64 {
         let mut state = self.state.borrow_mut();
         state.producers.replicated_up_to(high_watermark);
         let undecided = state.producers.first_unstable_offset().unwrap_or(i64::MAX);
-        // Of a transaction that began below the log's start the rest is still to be read, or not.
+        // An open transaction may have started below the log start offset; its remaining records are still
+        // undecided.
         undecided.max(state.start_offset).min(high_watermark)
     }
 
@@ -287,65 +292,67 @@ impl Log {
         self.state.borrow_mut().producers.replicated_up_to(high_watermark);
     }
 
-    /// Forgets producers that were silent for too long.
+    /// Removes producers that have been idle for too long.
     pub fn expire_producers(&self, now_ms: i64) {
         let expiry_ms = self.config().producer_expiry_ms;
         self.state.borrow_mut().producers.expire(now_ms, expiry_ms);
     }
 
-    /// The epoch of the last batch, or the one assigned since.
+    /// The leader epoch of the last batch, or the one assigned since.
     pub fn latest_epoch(&self) -> Option<i32> {
         self.state.borrow().epochs.latest()
     }
 
-    /// The largest epoch not above `epoch` and where it ends. None if nothing is known of it.
+    /// The largest leader epoch not above `epoch`, and its end offset. `None` if unknown.
     pub fn end_offset_for_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
         let state = self.state.borrow();
         state.epochs.end_offset_for(epoch, state.end_offset)
     }
 
-    /// The epoch of the batch at an offset.
+    /// The leader epoch of the batch at `offset`.
     pub fn epoch_at(&self, offset: i64) -> Option<i32> {
         self.state.borrow().epochs.epoch_at(offset)
     }
 
-    /// A new leader's epoch begins at the log's end, also if it never writes a batch.
+    /// Starts a new leader epoch at the log end offset, even if the leader never writes a batch.
     pub fn assign_epoch(&self, epoch: i32) {
         let mut state = self.state.borrow_mut();
         let end_offset = state.end_offset;
         state.epochs_changed |= state.epochs.assign(epoch, end_offset);
     }
 
-    /// Takes effect with the next append.
+    /// Replaces the configuration, with effect from the next append.
     pub fn set_config(&self, config: impl Into<Rc<LogConfig>>) {
         *self.config.borrow_mut() = config.into();
     }
 
-    /// While the flag is set, appends are refused with [`Error::Full`]. One flag serves all logs of a disk;
-    /// whoever owns it compares the free space with the reserve, now and then.
+    /// Sets the disk-full flag. While it is true, appends are rejected with [`Error::Full`]. All logs on a
+    /// disk share one flag, whose owner periodically compares the free space with the reserve.
     pub fn watch_room(&self, is_full: Rc<Cell<bool>>) {
         *self.is_full.borrow_mut() = Some(is_full);
     }
 
-    /// What the log no longer had when it was opened. Whoever opens it is to say so, once.
+    /// Returns, once, the ranges that recovery truncated or found missing. The caller that opened the log
+    /// should report them.
     pub fn take_cuts(&self) -> Vec<Cut> {
         self.state.borrow_mut().unusual.as_mut().map(|it| std::mem::take(&mut it.cuts)).unwrap_or_default()
     }
 
-    /// Why nothing is accepted any more, if so.
+    /// The reason why the log is fenced, if it is.
     pub fn fenced(&self) -> Option<Error> {
         self.state.borrow().fence.clone()
     }
 
-    /// Resolves when the log accepts nothing more: with the reason, or with None if it was closed or deleted.
+    /// Resolves when the log stops accepting appends: with the error, or with `None` if the log was closed or
+    /// deleted.
     pub fn failed(self: &Rc<Self>) -> LocalFuture<'static, Option<Error>> {
         let (log, all) = (Rc::clone(self), self.durable(i64::MAX));
         Box::pin(async move { all.await.err().filter(|_| !log.is_running(Activity::End)) })
     }
 
-    /// Resolves when everything below `next_offset` is durable, or is known never to be. If that has been
-    /// appended, ask in the same turn: an append that found no room is taken back, and its offsets are given
-    /// to others. If it has not, this waits for the log to grow.
+    /// Resolves when everything below `next_offset` is durable, or can never become so. To wait for an
+    /// append, call this before the next await: an append that finds no space is rolled back and its offsets
+    /// are reused. If `next_offset` is beyond the log end offset, this waits for the log to grow.
     pub fn durable(self: &Rc<Self>, next_offset: i64) -> Durable {
         let state = self.state.borrow();
         if next_offset <= state.durable_offset {
@@ -367,7 +374,7 @@ impl Log {
         format!("{}/{}", self.dir.folder(), segment_file_name(base_offset, file))
     }
 
-    /// Nothing more is accepted. The first reason stays.
+    /// Fences the log, so that it accepts no more appends. The first reason is kept.
     fn fence(&self, reason: &Error) {
         let fence = {
             let mut state = self.state.borrow_mut();
@@ -376,7 +383,7 @@ impl Log {
                 state.fence = Some(Error::Fenced(reason.to_string()));
             }
             for segment in &mut state.segments {
-                // What is not durable never will be; its memory is of no use.
+                // Pending batches will never become durable, so free their memory.
                 segment.drop_pending();
             }
             state.is_stalled = false;
@@ -399,7 +406,7 @@ impl State {
         self.segments.last_mut().expect("a log has a segment")
     }
 
-    /// The segment that would hold `offset`.
+    /// The index of the segment that would hold `offset`.
     fn segment_of(&self, offset: i64) -> Option<usize> {
         self.segments.partition_point(|segment| segment.base_offset <= offset).checked_sub(1)
     }
@@ -418,7 +425,7 @@ impl State {
         Some(&self.segments[at])
     }
 
-    /// Those that still change, oldest first. However many segments there are, these are few.
+    /// The unsealed segments, oldest first. There are few of them, however long the log is.
     fn open_segments(&self) -> impl Iterator<Item = &Segment> {
         self.segments[self.first_open..].iter().filter(|segment| segment.open.is_some())
     }
@@ -428,7 +435,7 @@ impl State {
         self.first_open += open.unwrap_or(0);
     }
 
-    /// Whether anything is on disk, or is about to be.
+    /// Whether any segment has a file.
     fn is_on_disk(&self) -> bool {
         let is_there = |segment: &Segment| {
             segment.open.as_ref().is_none_or(|open| !matches!(open.on_disk, OnDisk::Nothing))
@@ -444,7 +451,7 @@ impl Drop for Log {
     }
 }
 
-/// Timestamps below 0 mean "none".
+/// Whether `timestamp` is set. Negative values mean that there is none.
 fn is_time(timestamp: i64) -> bool {
     timestamp > NO_TIMESTAMP
 }

@@ -1,8 +1,8 @@
-//! Idempotence and transactions of one partition: what each producer wrote last.
+//! The producer state of one partition, for idempotence and transactions.
 //!
-//! Kafka's rules: a window of five batches per producer answers retries; a known producer goes on where it
-//! stopped; an unknown one may start anywhere. State follows from the log alone, so replaying batches
-//! through [`Producers::apply`] rebuilds it.
+//! Follows Kafka's rules: the last five batches of each producer are kept to detect retries, a known producer
+//! must continue its sequence, and an unknown one may start at any sequence number. The state derives from
+//! the log alone, so replaying batches through [`Producers::apply`] rebuilds it.
 
 mod sequences;
 mod snapshot;
@@ -12,28 +12,31 @@ use std::collections::BTreeMap;
 pub use self::sequences::{Sequence, decrement, increment};
 pub use self::snapshot::{SnapshotEntry, decode_snapshot, encode_snapshot};
 
-/// Batches remembered per producer: as many as an idempotent client may have in flight.
+/// The number of batches remembered per producer, which is as many as an idempotent client may have in
+/// flight.
 pub const WINDOW: usize = 5;
-/// Producers remembered per partition. Beyond it the longest silent ones are forgotten, as if they had expired.
+/// The maximum number of producers per partition. Beyond it, those idle for longest are evicted as if they
+/// had expired.
 pub const PRODUCERS_MAX: usize = 100_000;
 
 const NO_SEQUENCE: i32 = -1;
 const NO_EPOCH: i16 = -1;
 const NO_COORDINATOR: i32 = -1;
 
-/// What idempotence needs to know of one data batch.
+/// The fields of a data batch that idempotence depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Batch {
     pub producer_id: i64,
     pub epoch: i16,
-    /// -1: it counts none. So a group's coordinator writes offsets into a producer's transaction.
+    /// -1 if the batch has no sequence number, as when a group coordinator writes offsets into a producer's
+    /// transaction.
     pub base_sequence: i32,
     pub last_offset_delta: i32,
     pub is_transactional: bool,
 }
 
 impl Batch {
-    /// Sequences go on at 0 after the largest number.
+    /// The sequence number of the last record. Sequence numbers wrap around to 0.
     pub fn last_sequence(&self) -> i32 {
         if self.is_counted() { increment(self.base_sequence, self.last_offset_delta) } else { NO_SEQUENCE }
     }
@@ -56,16 +59,16 @@ impl Batch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Check {
     Append,
-    /// It is in the log already: answer with where it is.
+    /// The batch is already in the log, at these offsets.
     Duplicate {
         base_offset: i64,
         last_offset: i64,
         timestamp: i64,
     },
     OutOfOrder,
-    /// The producer was replaced by a newer incarnation.
+    /// The producer was fenced by a newer epoch.
     InvalidEpoch,
-    /// Not transactional in the middle of the producer's transaction.
+    /// The batch is not transactional, but the producer has an open transaction.
     InvalidTransactionState,
 }
 
@@ -78,12 +81,12 @@ pub struct Marker {
     pub is_commit: bool,
 }
 
-/// A transaction that a marker ended.
+/// A transaction completed by a marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Completed {
     pub producer_id: i64,
     pub first_offset: i64,
-    /// Of the marker.
+    /// The offset of the marker.
     pub last_offset: i64,
     pub is_aborted: bool,
 }
@@ -92,17 +95,18 @@ pub struct Completed {
 pub enum CheckMarker {
     Append,
     InvalidEpoch,
-    /// A newer coordinator has spoken.
+    /// A coordinator with a newer epoch has already written a marker.
     CoordinatorFenced,
 }
 
-/// One producer's state, as kept in memory, saved and described.
+/// The state of one producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Producer {
     pub epoch: i16,
     pub coordinator_epoch: i32,
     pub last_timestamp: i64,
-    /// When it last wrote, by this broker's clock; -1 if that is not known. Its records may be far older.
+    /// When the producer last wrote, by this broker's clock, or -1 if unknown. Its record timestamps may be
+    /// far older.
     heard_ms: i64,
     /// The open transaction's first offset.
     pub transaction_start: Option<i64>,
@@ -115,19 +119,20 @@ struct Window {
     len: u8,
 }
 
-/// All producers of one partition. Empty, it owns no memory.
+/// All producers of one partition. Allocates nothing when empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Producers {
-    /// Ordered, so that whatever is derived from it is the same in every run. Boxed to keep nodes small.
+    /// Ordered, so that iteration is deterministic. Boxed to keep the tree's nodes small.
     entries: BTreeMap<i64, Box<Producer>>,
     /// Open transactions: first offset -> producer.
     open: BTreeMap<i64, i64>,
-    /// Ended ones whose marker is not yet below the high watermark: first offset -> marker's offset.
+    /// Completed transactions whose marker is not yet below the high watermark: first offset -> marker
+    /// offset.
     unreplicated: BTreeMap<i64, i64>,
 }
 
 impl Producers {
-    /// Whether a client's batch may be appended. Changes nothing.
+    /// Checks whether a client's batch may be appended, without changing any state.
     pub fn check(&self, batch: &Batch) -> Check {
         let Some(producer) = self.entries.get(&batch.producer_id) else { return Check::Append };
         if !batch.is_counted() {
@@ -152,7 +157,8 @@ impl Producers {
         Check::Append
     }
 
-    /// The batch is in the log at `base_offset`. Checks nothing: on replay the log is right.
+    /// Records a batch stored at `base_offset`. Does not validate it, because on replay the log is
+    /// authoritative.
     pub fn apply(&mut self, batch: &Batch, base_offset: i64, timestamp: i64) {
         if self.entries.len() >= PRODUCERS_MAX && !self.entries.contains_key(&batch.producer_id) {
             self.forget_longest_silent();
@@ -167,7 +173,8 @@ impl Producers {
         }
     }
 
-    /// A batch that lies before its producer's last one is known again, should it be sent once more. Oldest first.
+    /// Remembers a batch that precedes its producer's last one, so that a retry of it is detected. Call
+    /// oldest first.
     pub(crate) fn add_earlier(&mut self, batch: &Batch, base_offset: i64, timestamp: i64) {
         if let Some(producer) = self.entries.get_mut(&batch.producer_id)
             && producer.epoch == batch.epoch
@@ -190,7 +197,7 @@ impl Producers {
         }
     }
 
-    /// The marker is in the log at `offset`. Returns the transaction it ended, if one was open.
+    /// Records a marker stored at `offset`. Returns the transaction that it completed, if one was open.
     pub fn apply_marker(&mut self, marker: &Marker, offset: i64, timestamp: i64) -> Option<Completed> {
         let producer = self.entries.entry(marker.producer_id).or_default();
         producer.take_epoch(marker.epoch);
@@ -207,37 +214,38 @@ impl Producers {
         })
     }
 
-    /// Below it everything is decided, and known to be: readers of committed records stop here.
+    /// The first offset of the earliest transaction that is open or whose marker is not yet replicated.
+    /// `read_committed` consumers stop here.
     pub fn first_unstable_offset(&self) -> Option<i64> {
         let first = |transactions: &BTreeMap<i64, i64>| transactions.keys().next().copied();
         first(&self.open).into_iter().chain(first(&self.unreplicated)).min()
     }
 
-    /// What the last stable offset is once `completed` counts: for the index of aborted transactions.
+    /// The last stable offset after `completed`, for the aborted transaction index.
     pub fn last_stable_offset_after(&self, completed: &Completed) -> i64 {
         let others = self.open.iter().find(|(_, producer_id)| **producer_id != completed.producer_id);
         others.map_or(completed.last_offset.saturating_add(1), |(first_offset, _)| *first_offset)
     }
 
-    /// Markers below the high watermark can no longer be lost.
+    /// Stops tracking transactions whose marker is below the high watermark and so can no longer be lost.
     pub fn replicated_up_to(&mut self, high_watermark: i64) {
         self.unreplicated.retain(|_, marker| *marker >= high_watermark);
     }
 
-    /// A producer wrote just now.
+    /// Records that a producer wrote at `now_ms`.
     pub fn heard(&mut self, producer_id: i64, now_ms: i64) {
         if let Some(producer) = self.entries.get_mut(&producer_id) {
             producer.heard_ms = now_ms;
         }
     }
 
-    /// Nobody knows when they wrote last, for that is not saved: silence counts from now on.
+    /// Restarts the idle time of all producers, because the time of their last write is not persisted.
     pub fn heard_all(&mut self, now_ms: i64) {
         self.entries.values_mut().for_each(|producer| producer.heard_ms = now_ms);
     }
 
-    /// These are as of an earlier offset than those. What is known of them and not in the log stays: who wrote when, and which
-    /// markers can no longer be lost.
+    /// After a truncation, copies from the `later` state what the log does not store: when each producer last
+    /// wrote, and which markers are replicated.
     pub fn remember(&mut self, later: &Self) {
         for (id, producer) in &mut self.entries {
             producer.heard_ms = later.entries.get(id).map_or(-1, |later| later.heard_ms);
@@ -245,12 +253,12 @@ impl Producers {
         self.unreplicated.retain(|first_offset, _| later.unreplicated.contains_key(first_offset));
     }
 
-    /// Forgets producers that were silent for `expiry_ms` and have no transaction open.
+    /// Removes producers that have been idle for `expiry_ms` and have no open transaction.
     pub fn expire(&mut self, now_ms: i64, expiry_ms: i64) {
         self.entries.retain(|_, producer| !producer.is_expired(now_ms, expiry_ms));
     }
 
-    /// Starts over: before a replay.
+    /// Clears all state before a replay.
     pub fn clear(&mut self) {
         *self = Self::default();
     }
@@ -259,7 +267,7 @@ impl Producers {
         self.entries.get(&producer_id).map(Box::as_ref)
     }
 
-    /// By producer id.
+    /// Iterates in order of producer id.
     pub fn iter(&self) -> impl Iterator<Item = (i64, &Producer)> {
         self.entries.iter().map(|(id, producer)| (*id, producer.as_ref()))
     }
@@ -272,7 +280,7 @@ impl Producers {
         self.entries.is_empty()
     }
 
-    /// Takes in one producer as it was saved. A saved state comes from below the high watermark.
+    /// Inserts a producer's saved state. Saved state is treated as being below the high watermark.
     pub fn restore(&mut self, producer_id: i64, producer: Producer) {
         if let Some(first_offset) = producer.transaction_start {
             self.open.insert(first_offset, producer_id);
@@ -280,8 +288,7 @@ impl Producers {
         self.entries.insert(producer_id, Box::new(producer));
     }
 
-    /// Takes back what was applied last for a producer: an append that did not last. `before` is what was
-    /// known of it until then.
+    /// Undoes a producer's last append after a rollback. `before` is its state before that append.
     pub fn take_back(&mut self, producer_id: i64, before: Option<Producer>) {
         if let Some(now) = self.entries.remove(&producer_id)
             && let Some(first_offset) = now.transaction_start
@@ -290,13 +297,13 @@ impl Producers {
         }
         let Some(before) = before else { return };
         if let Some(first_offset) = before.transaction_start {
-            // If it was a marker that ended the transaction, it is open again.
+            // If the undone batch was a marker, the transaction is open again.
             self.unreplicated.remove(&first_offset);
         }
         self.restore(producer_id, before);
     }
 
-    /// State from a snapshot file. Expired producers are left out, as Kafka does.
+    /// Builds the state from a snapshot file, omitting expired producers as Kafka does.
     pub fn from_snapshot(entries: &[SnapshotEntry], now_ms: i64, expiry_ms: i64) -> Self {
         let mut producers = Self::default();
         for entry in entries {
@@ -308,14 +315,14 @@ impl Producers {
         producers
     }
 
-    /// The content of a snapshot file. It holds only each producer's last batch, as Kafka's does.
+    /// Encodes a snapshot file. Like Kafka's, it holds only each producer's last batch.
     pub fn to_snapshot(&self) -> Vec<u8> {
         let entries: Vec<SnapshotEntry> =
             self.iter().map(|(id, producer)| SnapshotEntry::of(id, producer)).collect();
         encode_snapshot(&entries)
     }
 
-    /// Makes room for many at once, so that the search for the oldest is paid once in a while.
+    /// Evicts many producers at once, to amortize the search for those idle for longest.
     fn forget_longest_silent(&mut self) {
         let mut idle: Vec<(i64, i64)> = self
             .iter()
@@ -343,7 +350,7 @@ impl Default for Producer {
 }
 
 impl Producer {
-    /// A state as saved; of more than five batches the last count.
+    /// Builds a producer from saved state. Only the last five batches are kept.
     pub fn saved(
         epoch: i16,
         coordinator_epoch: i32,
@@ -356,7 +363,7 @@ impl Producer {
         Self { epoch, coordinator_epoch, last_timestamp, heard_ms: -1, transaction_start, window }
     }
 
-    /// The last batches, oldest first.
+    /// The producer's most recent batches, oldest first.
     pub fn batches(&self) -> &[Sequence] {
         &self.window.batches[..usize::from(self.window.len)]
     }
@@ -379,12 +386,13 @@ impl Producer {
         if batch.epoch != self.epoch {
             return batch.base_sequence == 0;
         }
-        // Kafka: after a marker that raised the epoch there is no batch, and the next starts at 0.
+        // Kafka: after a marker that bumped the epoch there is no previous batch, and the next sequence
+        // number is 0.
         let last = self.last_batch().map_or(NO_SEQUENCE, |batch| batch.last_sequence);
         batch.base_sequence == increment(last, 1)
     }
 
-    /// Batches of another epoch are no longer this producer's.
+    /// Switches to `epoch`, discarding the batches of any other epoch.
     fn take_epoch(&mut self, epoch: i16) {
         if epoch != self.epoch {
             self.epoch = epoch;

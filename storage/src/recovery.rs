@@ -1,38 +1,48 @@
-//! Opening a log that was not closed: what is on disk is made whole again, and nothing acknowledged is lost.
+//! Crash recovery: opens a log that was not closed cleanly and makes its files consistent, without losing
+//! acknowledged data.
 //!
-//! What is known beforehand is the *recovery point*: everything below it was on stable storage when the catalogue
-//! was written. Below it nothing is cut; bytes there that are not what was written are an error. Beyond it every
-//! batch is read and verified, and the first that is not whole ends the log, if it can be the end:
+//! Recovery starts from the *recovery point*: everything below it was on stable storage when the catalogue
+//! was written. Nothing below it is truncated, and bytes there that differ from what was written are an
+//! error. Beyond it every batch is read and verified. The log is truncated at the first invalid batch,
+//! provided that these rules allow the log to end there:
 //!
-//! - Only the last segment can have a torn end. A segment's file is created after everything before it was
-//!   durable, so in any other one a bad batch is damage, and only zeros may follow the last good one.
-//! - In the last segment, a crash can tear what was written since the last fsync, which is limited (`log/write.rs`). If
-//!   that was acknowledged, a commit log has it. The file holds zeros where nothing was written yet (it is cut when an
-//!   append is taken back or a torn end is found, and a file that grows reads as zeros), the device writes
-//!   sectors whole, and a block that is written again keeps its old bytes. So:
-//!   1. A bad batch of which every sector holds something was written whole and changed later: damage. If a
-//!      sector of it is blank, or the file ends in it, its write may have been torn.
-//!   2. A whole batch that lies further behind than that limit was written when the bad one had been
-//!      durable already: damage. (Not with [`Durability::Written`](crate::log::Durability), which has a higher
-//!      one.) It is looked for from the next block on: what shares a block was written with it.
-//!   3. Otherwise the write is taken as torn, and the file is cut there. This is wrong only if whole sectors are zeros:
-//!      since a device lost them after it had reported them as flushed, or since the records hold such, and something
-//!      else in them changed. Nothing on disk could tell. So each [`Cut`] is told, and whether batches lay behind it.
-//! - A log that ends before its recovery point and is followed by nothing is not damaged: something is not there, as in a
-//!   copy of a running broker. It goes on from its end, and that is told, too.
-//! - A right checksum does not save a batch with an offset that was there before, which the checksum leaves out: it is a bad one.
+//! - Only the last segment can have a torn end. A segment's file is created only after everything before it
+//!   is fsynced, so in any other segment an invalid batch is corruption, and only zeros may follow the last
+//!   valid batch.
+//! - In the last segment, a crash can tear the data written since the last fsync, whose size is limited
+//!   (`log/write.rs`). If that data was acknowledged, a commit log has it. Unwritten parts of the file hold
+//!   zeros (the file is truncated when an append is rolled back or a torn end is found, and newly added space
+//!   reads as zeros), the device writes each sector atomically, and an `O_DIRECT` write that rewrites a
+//!   partial block repeats its earlier bytes. Therefore:
+//!   1. An invalid batch with nonzero data in every sector was written completely and changed later, which is
+//!      corruption. If one of its sectors is all zeros, or the file ends inside it, its write may have been
+//!      torn.
+//!   2. A valid batch that is further beyond the invalid one than that size limit was written after the
+//!      invalid one had become durable, so the invalid one is corruption. (This does not apply to
+//!      [`Durability::Written`](crate::log::Durability), which has a higher limit.) The search starts at the
+//!      next block, because batches that share a block with the invalid one were written with it.
+//!   3. Otherwise the write is assumed to be torn, and the file is truncated there. This is wrong only if
+//!      entire sectors are zeros for another reason: the device lost them after reporting them as durable, or
+//!      the records contain such zeros and other bytes in them changed. Nothing on disk distinguishes these
+//!      cases, so every [`TruncatedRange`] is reported, including whether valid batches followed it.
+//! - A log that ends before its recovery point, with nothing after that end, is not corrupt but incomplete,
+//!   as in a copy of a running broker. It continues from its actual end, and this is reported too.
+//! - A batch that repeats an earlier offset is invalid even if its checksum matches, because the checksum
+//!   does not cover the base offset.
 //!
-//! Whatever is kept is flushed before the log is used: a process that was killed may have left it in flight.
+//! Everything that is kept is fsynced before the log is used, because a killed process may have left it not
+//! yet durable.
 //!
-//! A compaction that was under way counts or does not: `swaps.rs` sees to that before anything else is read.
+//! An interrupted compaction is either completed or discarded, by `swaps.rs`, before anything else is read.
 //!
-//! A catalogue that contradicts the files is of no use: they count.
+//! If the catalogue contradicts the files, the files win and the catalogue is ignored.
 //!
-//! Producers come from the catalogue, or the newest snapshot, and the batches behind that; indexes from their files
-//! as far as the content confirms them. With a catalogue nothing below the recovery point is read: what an index
-//! lacks there is made up for later. Without a catalogue (a folder that Apache Kafka wrote, or a lost one)
-//! the last segment is read whole, as Kafka does, and of each other one what its index does not cover. An entry
-//! that lists no segments but has a recovery offset is Kafka's own recovery checkpoint.
+//! Producer state comes from the catalogue or the newest snapshot, plus the batches after it. Indexes come
+//! from their files, as far as the batches confirm them. With a catalogue, nothing below the recovery point
+//! is read, and index entries missing there are rebuilt later. Without one (the directory was written by
+//! Apache Kafka, or the catalogue was lost), the last segment is read in full, as Kafka does, and of every
+//! other segment only the part that its index does not cover. An entry with a recovery offset but no segments
+//! represents Kafka's own recovery point checkpoint.
 
 mod cut;
 mod listing;
@@ -60,21 +70,21 @@ use crate::log::{LogConfig, LogDir, read_aborted};
 use crate::producers::{Producers, decode_snapshot};
 use crate::segment::Segment;
 
-/// A log made whole.
+/// The state of a recovered log.
 pub(crate) struct Recovered {
-    /// Never empty; the last is open.
+    /// Never empty. The last segment is open.
     pub(crate) segments: Vec<Segment>,
     pub(crate) start_offset: i64,
     pub(crate) end_offset: i64,
     pub(crate) producers: Producers,
     pub(crate) epochs: LeaderEpochs,
-    /// Segments wholly below the start: still to be removed.
+    /// Segments entirely below the log start offset, which are pending deletion.
     pub(crate) doomed: VecDeque<i64>,
-    /// To be told to somebody.
+    /// The ranges that were truncated or found missing, to be reported.
     pub(crate) cuts: Vec<Cut>,
 }
 
-/// The log in this folder; None if there is none.
+/// Recovers the log in the partition's directory. Returns `None` if there is no log.
 pub(crate) async fn recover(
     disk: &dyn Disk,
     dir: &LogDir,
@@ -111,7 +121,7 @@ pub(crate) async fn recover(
         if snapshot.is_none_or(|offset| offset <= recovery.end_offset()) {
             return recovery.finish(&listing).await.map(Some);
         }
-        // It tells of what is no longer there: an older one then.
+        // The snapshot is beyond the recovered end of the log, so retry with an older one.
     }
 }
 
@@ -122,7 +132,7 @@ async fn check_identity(disk: &dyn Disk, dir: &LogDir, folder: &str) -> Result<(
     if dir.topic_id.is_zero() || found == dir.topic_id {
         return Ok(());
     }
-    Err(Damage::new(0, format!("topic id {found} where {} belongs", dir.topic_id)).at(&path))
+    Err(Damage::new(0, format!("the directory has topic id {found}, expected {}", dir.topic_id)).at(&path))
 }
 
 struct Recovery<'a> {
@@ -133,14 +143,14 @@ struct Recovery<'a> {
     now_ms: i64,
     producers: Producers,
     saved_epochs: LeaderEpochs,
-    /// From the batches where they are read, else as they were saved.
+    /// Leader epochs from the scanned batches, and from `saved_epochs` for the ranges that were skipped.
     epochs: LeaderEpochs,
-    /// Epochs that began before are known.
+    /// All epochs that start below this offset are in `epochs`.
     scanned_offset: i64,
-    /// Batches from here on are not yet in `producers`.
+    /// Batches from this offset on have not been applied to `producers` yet.
     replay_from: i64,
     segments: Vec<Segment>,
-    /// The catalogue's list of segments is of use.
+    /// The catalogue's list of segments is usable.
     is_described: bool,
     cuts: Vec<Cut>,
 }
@@ -155,7 +165,7 @@ impl Recovery<'_> {
         self.known.filter(|_| self.is_described).map_or(&[], |known| &known.segments)
     }
 
-    /// Below this offset everything was on stable storage; 0 if nothing is known.
+    /// The recovery point's offset, or 0 if unknown. Everything below it was on stable storage.
     fn recovery_offset(&self) -> i64 {
         self.known.map_or(0, |known| known.recovery.offset)
     }
@@ -165,8 +175,9 @@ impl Recovery<'_> {
         open.map_or(0, |open| open.durable.end.offset)
     }
 
-    /// Aborted transactions follow from producers as they were before. If the file lacks some that the catalogue
-    /// counted, the producers of the catalogue are too late, and a snapshot has to do.
+    /// Ignores the catalogue's segments if an aborted transaction index has fewer entries than the catalogue
+    /// counted. Rebuilding those entries needs earlier producer state than the catalogue's, so a snapshot is
+    /// used instead.
     async fn check_aborted(&mut self) -> Result<(), Error> {
         for segment in self.described().iter().filter(|segment| segment.aborted_index_entries > 0) {
             let aborted = read_aborted(self.disk, &self.folder, segment.base_offset).await?;
@@ -189,7 +200,8 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// The newest state of producers that is left to try. Says which snapshot it is from, if from one.
+    /// Loads the newest producer state not tried yet. Returns the snapshot's offset if it came from a
+    /// snapshot.
     async fn load_producers(
         &mut self,
         snapshots: &mut BTreeSet<i64>,
@@ -206,7 +218,7 @@ impl Recovery<'_> {
                 Err(Error::Corrupt { .. }) => continue,
                 read => read?.unwrap_or_default(),
             };
-            // A damaged one is as good as none: an older one only takes longer.
+            // Skip a corrupt snapshot. An older one only makes recovery take longer.
             let Ok(entries) = decode_snapshot(&bytes) else { continue };
             self.producers = Producers::from_snapshot(&entries, self.now_ms, i64::MAX);
             self.expect_retries(offset, listing).await?;
@@ -221,13 +233,14 @@ impl Recovery<'_> {
     async fn finish(mut self, listing: &Listing<'_>) -> Result<Recovered, Error> {
         let end_offset = self.end_offset();
         let first = self.segments.first().map_or(end_offset, |segment| segment.base_offset);
-        // A start behind the end is of a log that was longer.
+        // A start offset beyond the end dates from when the log was longer.
         let start_offset = self.known.map_or(first, |known| known.log_start_offset.max(first));
         let start_offset = if start_offset > end_offset { first } else { start_offset };
         self.epochs.go_on_as(&self.saved_epochs, self.scanned_offset, end_offset);
         self.epochs.truncate_start(start_offset);
         self.remove_strays(&listing.snapshots, end_offset).await?;
-        // Order: names that a killed process left in flight are made durable before anything builds on them.
+        // Order: fsync directory entries that a killed process left unsynced, before anything depends on
+        // them.
         for folder in [self.folder.as_str(), ""] {
             self.disk.sync_dir(folder).await.map_err(|error| Error::io(folder, error))?;
         }
@@ -242,7 +255,7 @@ impl Recovery<'_> {
         })
     }
 
-    /// Kafka: of snapshots that belong to no segment, only the newest is of use.
+    /// Kafka: of the snapshots that match no segment's base offset, only the newest is kept.
     async fn remove_strays(&self, snapshots: &BTreeSet<i64>, end_offset: i64) -> Result<(), Error> {
         let newest = snapshots.range(..=end_offset).next_back();
         for offset in snapshots {
@@ -257,7 +270,7 @@ impl Recovery<'_> {
     }
 }
 
-/// Checkpoints of one partition: an epoch a line.
+/// Size limit of a partition's text files, which have one line per leader epoch.
 const TEXT_BYTES_MAX: usize = 16 << 20;
-/// Far above the producers that a partition remembers.
+/// Size limit of a snapshot file, far above what the maximum number of producers needs.
 const SNAPSHOT_BYTES_MAX: usize = 64 << 20;

@@ -1,28 +1,28 @@
-//! What of a log may go: Kafka's rules. Pure: the segments' facts, limits and the time come in, the offset where the
-//! log is to start goes out.
+//! Decides which segments to delete, following Kafka's retention rules. Does no I/O: it computes the new log
+//! start offset from the segments, the limits and the current time.
 
 use crate::log::SegmentInfo;
 
-/// How much of a log is kept. None: no limit.
+/// The retention limits of a log. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
-    /// A segment goes once its largest timestamp is older than this.
+    /// `retention.ms`: a segment is deleted once its largest timestamp is older than this.
     pub ms: Option<i64>,
-    /// The oldest segments go as long as the others still hold this much.
+    /// `retention.bytes`: the oldest segments are deleted as long as the rest still hold this many bytes.
     pub bytes: Option<u64>,
 }
 
-/// What goes: whole segments, from the front.
+/// The segments to delete from the start of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Due {
     pub segments: usize,
     pub bytes: u64,
-    /// Where the log starts without them.
+    /// The log start offset after the deletion.
     pub start_offset: i64,
 }
 
-/// Which segments may go. The last one may, too; an empty one then says where the log goes on. Nothing goes that is
-/// not durable.
+/// Selects the segments to delete. This may include the active segment, which an empty one then replaces.
+/// Data that is not durable is never deleted.
 pub fn due(
     segments: &[SegmentInfo],
     start_offset: i64,
@@ -34,7 +34,7 @@ pub fn due(
         segment.next_offset <= durable_offset && !(segment.is_active && segment.bytes == 0)
     };
     let removable = segments.iter().take_while(|segment| is_removable(segment)).count();
-    // Kafka: one rule after the other, each on what the one before has left.
+    // Kafka: the rules are applied in order, each to the segments that the previous one kept.
     let mut count = below_start(&segments[..removable], start_offset);
     count += beyond_size(&segments[count..], removable - count, limits.bytes);
     count += expired(&segments[count..removable], limits.ms, now_ms);
@@ -46,7 +46,7 @@ pub fn due(
     }
 }
 
-/// DeleteRecords, or another core's word, has moved the start beyond them.
+/// Counts the segments below the log start offset, which DeleteRecords or another core has advanced.
 fn below_start(segments: &[SegmentInfo], start_offset: i64) -> usize {
     segments.iter().take_while(|segment| !segment.is_active && segment.next_offset <= start_offset).count()
 }
@@ -55,7 +55,7 @@ fn beyond_size(segments: &[SegmentInfo], removable: usize, bytes_max: Option<u64
     let Some(bytes_max) = bytes_max else { return 0 };
     let bytes: u64 = segments.iter().map(|segment| u64::from(segment.bytes)).sum();
     let mut surplus = bytes.saturating_sub(bytes_max);
-    // Kafka: a log that is as large as it may be has no surplus, not even of segments without a byte.
+    // Kafka: a log below its size limit has no surplus, so not even empty segments are deleted.
     if surplus == 0 && bytes < bytes_max {
         return 0;
     }
@@ -69,7 +69,8 @@ fn beyond_size(segments: &[SegmentInfo], removable: usize, bytes_max: Option<u64
     segments[..removable].iter().take_while(goes).count()
 }
 
-/// A timestamp in the future keeps its segment, and all that follow, until it has passed.
+/// Counts the segments that have expired by time. A future timestamp keeps its segment, and all later ones,
+/// until it has expired.
 fn expired(segments: &[SegmentInfo], ms_max: Option<i64>, now_ms: i64) -> usize {
     let Some(ms_max) = ms_max else { return 0 };
     let is_old = |segment: &&SegmentInfo| now_ms.saturating_sub(segment.max_timestamp) > ms_max;
@@ -80,7 +81,7 @@ fn expired(segments: &[SegmentInfo], ms_max: Option<i64>, now_ms: i64) -> usize 
 mod tests {
     use super::*;
 
-    /// Segments of ten offsets, given as bytes and largest timestamp; the last is active.
+    /// Builds segments of ten offsets each from (bytes, largest timestamp) pairs. The last one is active.
     fn segments(facts: &[(u32, i64)]) -> Vec<SegmentInfo> {
         let info = |(at, (bytes, max_timestamp)): (usize, &(u32, i64))| SegmentInfo {
             base_offset: at as i64 * 10,
@@ -104,8 +105,8 @@ mod tests {
         let facts = [(1, 1000), (1, 1050), (1, 900), (1, 2000)];
         assert_eq!(start(&facts, limits, 1100), 0);
         assert_eq!(start(&facts, limits, 1101), 10);
-        assert_eq!(start(&facts, limits, 1151), 30, "one that is older goes with it");
-        assert_eq!(start(&facts, limits, 2101), 40, "the last one, too");
+        assert_eq!(start(&facts, limits, 1151), 30, "an older segment after it is deleted too");
+        assert_eq!(start(&facts, limits, 2101), 40, "the active segment is deleted too");
         assert_eq!(start(&facts, FOREVER, i64::MAX), 0);
         assert_eq!(start(&facts, Limits { ms: Some(0), ..FOREVER }, 1001), 10);
     }
@@ -147,6 +148,6 @@ mod tests {
     fn segments_below_the_start_go_whatever_the_limits() {
         let facts = segments(&[(100, 0), (100, 0), (100, 0)]);
         assert_eq!(due(&facts, 25, 30, &FOREVER, 0), Due { segments: 2, bytes: 200, start_offset: 25 });
-        assert_eq!(due(&facts, 30, 30, &FOREVER, 0).segments, 2, "the active one is for the other rules");
+        assert_eq!(due(&facts, 30, 30, &FOREVER, 0).segments, 2, "this rule does not delete the active segment");
     }
 }

@@ -1,7 +1,8 @@
-//! One segment of a log: its files, their indexes, and while it is not sealed its unwritten end.
+//! One segment of a log: its file, its indexes and, until it is sealed, its unwritten tail.
 //!
-//! A segment is *open* from its first batch until all of it is durable, its indexes are written and its
-//! file is cut to size; then it is *sealed* and never changes again. Only the last segment takes batches.
+//! A segment is *open* from its first batch until it is fully durable, its indexes are written and its file
+//! is truncated to its content. It is then *sealed* and never changes again. Only the last segment accepts
+//! appends.
 
 pub mod aborted_index;
 pub mod offset_index;
@@ -24,12 +25,12 @@ use crate::format::{OFFSET_INDEX_ENTRY_BYTES, SEGMENT_BYTES_MAX, TIME_INDEX_ENTR
 
 pub(crate) struct Segment {
     pub(crate) base_offset: i64,
-    /// Content, written or not. The file may be longer while the segment is open.
+    /// Size of all batches, written or not. The file may be longer while the segment is open.
     pub(crate) bytes: u32,
     pub(crate) latest: Latest,
-    /// Of a sealed segment, once somebody asked.
+    /// A sealed segment's aborted transaction index, cached on first use.
     pub(crate) aborted: Option<Rc<AbortedIndex>>,
-    /// None once sealed.
+    /// `None` once the segment is sealed.
     pub(crate) open: Option<Box<Open>>,
 }
 
@@ -39,7 +40,8 @@ impl Segment {
     }
 }
 
-/// The largest timestamp and the last offset of the first batch that has it. Kafka's indexes hold the same.
+/// The largest timestamp so far, and the last offset of the first batch that has it, as in Kafka's time
+/// index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Latest {
     pub(crate) timestamp: i64,
@@ -56,39 +58,39 @@ impl Latest {
     }
 }
 
-/// What only a segment that still changes needs. Four points lie in it, in this order: `synced`, the end of the
-/// file's content (where the tail begins), `durable`, and the tail's end.
+/// The state of a segment that is not sealed. It tracks four positions, in ascending order: `synced`, the end
+/// of the written data (where the tail starts), `durable`, and the end of the tail.
 pub(crate) struct Open {
     pub(crate) tail: Tail,
     pub(crate) indexes: Indexes,
-    /// What readers may see, and where a failed append goes back to.
+    /// The end of the data that readers may see, and the point to which a failed append rolls back.
     pub(crate) durable: Mark,
-    /// What a power cut leaves in the file.
+    /// The end of the fsynced data, which survives a power loss in this file.
     pub(crate) synced: Mark,
-    /// The first batch's, for rolling by time; -1 if it has none.
+    /// The first batch's max timestamp, for time-based rolling, or -1 if there is none.
     pub(crate) first_timestamp: i64,
     pub(crate) created_ms: i64,
     pub(crate) on_disk: OnDisk,
     pub(crate) room: Room,
-    /// The snapshot file that belongs to the base offset; written when the segment before is sealed.
+    /// The producer snapshot for the base offset, until it has been written to its file.
     pub(crate) snapshot: Option<Vec<u8>>,
-    /// Content that the index files on disk cover.
+    /// The number of bytes covered by the index files on disk.
     pub(crate) indexed_bytes: u32,
-    /// Aborted transactions that are in their file.
+    /// The number of aborted transactions saved in the `.txnindex` file.
     pub(crate) aborted_saved: usize,
-    /// Those that a catalogue may count on.
+    /// The number of aborted transactions that a catalogue entry may rely on.
     pub(crate) aborted_due: usize,
-    /// The indexes may lack entries before this place: it was not read when the log was recovered.
+    /// The indexes may lack entries before this position, because recovery skipped that range.
     pub(crate) gap: Option<Place>,
 }
 
 impl Open {
-    /// An empty tail behind content that is on stable storage.
+    /// Starts an empty tail after content that is on stable storage up to `mark`.
     pub(crate) fn continue_at(&mut self, base_offset: i64, mark: Mark) {
         (self.tail, self.durable, self.synced) = (Tail::new(base_offset, mark), mark, mark);
     }
 
-    /// Durable in a commit log, and not in the file.
+    /// Bytes that are durable in a commit log but not yet written to the file.
     pub(crate) fn unwritten_bytes(&self) -> usize {
         self.durable.end.position.saturating_sub(self.tail.written().end.position) as usize
     }
@@ -98,13 +100,13 @@ impl Open {
     }
 }
 
-/// How much of what the disk holds is in use.
+/// The state of an open segment's file.
 pub(crate) enum OnDisk {
-    /// No file yet.
+    /// The file does not exist yet.
     Nothing,
-    /// A file that was not touched since the log was opened.
+    /// The file exists, but has not been used since the log was opened.
     Untouched,
-    /// Its file is open; its last block and its indexes are in memory.
+    /// The file is open, and its last block and indexes are in memory.
     Ready(Rc<dyn File>),
 }
 
@@ -121,29 +123,29 @@ impl OnDisk {
     }
 }
 
-/// A file that may be longer than its content.
+/// A file that may be longer than its content, because of preallocation or block padding.
 #[derive(Clone)]
 pub(crate) struct Padded {
     pub(crate) file: Rc<dyn File>,
     pub(crate) bytes: u32,
 }
 
-/// The end of a batch, and the segment up to there.
+/// The end of a batch, with the segment's largest timestamp up to that point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub(crate) end: Place,
     pub(crate) latest: Latest,
 }
 
-/// Blocks that the file has ahead of its content. They read as zeros, and none are written there: a flush takes along whatever
-/// lies in the device's cache, and whoever waits for it would wait for them.
+/// Space preallocated beyond a file's content. It reads as zeros but is not zero-filled, because a device
+/// cache flush covers all earlier writes, and appends would have to wait for the zeros.
 #[derive(Debug, Default)]
 pub(crate) struct Room {
-    /// The file has its blocks up to here.
+    /// The file is allocated up to this position.
     pub(crate) reserved: u64,
-    /// How much to add next. Doubles each time.
+    /// The size of the next preallocation, which doubles each time.
     pub(crate) step: u64,
-    /// The filesystem refused; not asked again before something was written.
+    /// Preallocation failed and is not retried until the next successful flush.
     pub(crate) is_refused: bool,
     pub(crate) flushes: u32,
 }
@@ -154,7 +156,7 @@ pub(crate) struct Indexes {
     pub(crate) times: TimeIndex,
     pub(crate) aborted: AbortedIndex,
     pub(crate) interval_bytes: u32,
-    /// Content since the last entry.
+    /// Bytes appended since the last index entry.
     pub(crate) unindexed: u32,
 }
 
@@ -170,7 +172,7 @@ impl Indexes {
         }
     }
 
-    /// Notes the batch at `position`. `latest` has seen it already, as in Kafka.
+    /// Indexes the batch at `position` if an entry is due. As in Kafka, `latest` already includes the batch.
     pub(crate) fn see(&mut self, batch: &Facts, position: u32, latest: Latest) {
         if self.unindexed > self.interval_bytes {
             self.offsets.append(batch.last_offset, position);
@@ -180,12 +182,12 @@ impl Indexes {
         self.unindexed = self.unindexed.saturating_add(batch.bytes);
     }
 
-    /// Takes over what is on disk, and puts behind it what was noted meanwhile.
+    /// Puts the entries loaded from disk before the entries added in memory meanwhile.
     pub(crate) fn go_on_from(&mut self, mut loaded: Self, base_offset: i64, config: &LogConfig) {
         let bytes = config.segment_index_bytes as usize;
         let offsets = [loaded.offsets.encode(), self.offsets.encode()].concat();
         let times = [loaded.times.encode(), self.times.encode()].concat();
-        // Entries that do not follow are left out: an index that lacks some makes reads slower, never wrong.
+        // Entries that are out of order are dropped. Missing entries make reads slower, never wrong.
         if let Ok(offsets) = OffsetIndex::decode(base_offset, bytes, &offsets) {
             loaded.offsets = offsets;
         }
@@ -198,7 +200,7 @@ impl Indexes {
         *self = Self { unindexed: self.unindexed, ..loaded };
     }
 
-    /// The same, without what lies before `place`.
+    /// A copy of the offset and time indexes without the entries before `place`.
     pub(crate) fn from(&self, place: Place, base_offset: i64, config: &LogConfig) -> Self {
         let bytes = config.segment_index_bytes as usize;
         let relative = place.offset - base_offset;
@@ -208,7 +210,7 @@ impl Indexes {
         });
         let times = kept(&self.times.encode(), TIME_INDEX_ENTRY_BYTES, |entry| field(entry, 8) >= relative);
         let mut rest = Self::new(base_offset, config);
-        // A part of an index is one.
+        // A suffix of a valid index is valid too.
         rest.offsets = OffsetIndex::decode(base_offset, bytes, &offsets).unwrap_or(rest.offsets);
         rest.times = TimeIndex::decode(base_offset, bytes, &times).unwrap_or(rest.times);
         rest.unindexed = self.unindexed;
@@ -227,7 +229,7 @@ impl Indexes {
 }
 
 impl Segment {
-    /// A segment without a batch or a file.
+    /// A new segment with no batches and no file.
     pub(crate) fn fresh(base_offset: i64, config: &LogConfig, now_ms: i64) -> Self {
         let begin = Mark { end: Place { position: 0, offset: base_offset }, latest: Latest::NONE };
         let open = Open {
@@ -248,7 +250,7 @@ impl Segment {
         Self { open: Some(Box::new(open)), ..Self::sealed(base_offset, 0, Latest::NONE) }
     }
 
-    /// Content of the file.
+    /// Size of the batches written to the file.
     pub(crate) fn written_bytes(&self) -> u32 {
         self.open.as_ref().map_or(self.bytes, |open| open.tail.written().end.position)
     }
@@ -257,14 +259,14 @@ impl Segment {
         Some(Padded { file: self.open.as_ref()?.on_disk.file()?, bytes: self.bytes })
     }
 
-    /// Content that is not durable.
+    /// Size of the batches that are not durable yet.
     pub(crate) fn pending_bytes(&self) -> usize {
         self.open
             .as_ref()
             .map_or(0, |open| (open.tail.end().end.position - open.durable.end.position) as usize)
     }
 
-    /// Takes in a batch that was just put at `position`.
+    /// Updates the segment's size, timestamps and indexes for a batch just appended at `position`.
     pub(crate) fn see(&mut self, batch: &Facts, position: u32) {
         self.latest.see(batch);
         self.bytes = position + batch.bytes;
@@ -284,14 +286,14 @@ impl Segment {
         }
     }
 
-    /// Gives back the memory of what will never be written.
+    /// Frees the pending batches, which will never be written.
     pub(crate) fn drop_pending(&mut self) {
         if let Some(open) = &mut self.open {
             open.tail.truncate(open.durable.end.position);
         }
     }
 
-    /// Forgets what is not durable.
+    /// Discards everything that is not durable.
     pub(crate) fn roll_back(&mut self) {
         let Some(open) = &mut self.open else { return };
         let mark = open.durable;
@@ -304,7 +306,7 @@ impl Segment {
         self.latest = mark.latest;
     }
 
-    /// Whether there should be more room ahead of the content.
+    /// Whether more space should be preallocated.
     pub(crate) fn wants_room(&self, config: &LogConfig) -> bool {
         let Some(open) = &self.open else { return false };
         let room = &open.room;
@@ -321,12 +323,12 @@ fn kept(encoded: &[u8], entry_bytes: usize, is_kept: impl Fn(&[u8]) -> bool) -> 
     encoded.chunks_exact(entry_bytes).filter(|entry| is_kept(entry)).flatten().copied().collect()
 }
 
-/// No room beyond what the segment may hold before it rolls.
+/// Preallocation stops at the size at which the segment rolls.
 pub(crate) fn room_max(config: &LogConfig) -> u64 {
     u64::from(config.segment_bytes).min(SEGMENT_BYTES_MAX).next_multiple_of(BLOCK_BYTES as u64)
 }
 
 pub(crate) const ROOM_BYTES_MIN: u64 = 64 << 10;
 pub(crate) const ROOM_BYTES_MAX: u64 = 8 << 20;
-/// A log that was written to once or twice may never be again.
+/// Preallocate only after this many flushes, because a log written once or twice may never be written again.
 const FLUSHES_BEFORE_ROOM: u32 = 2;

@@ -1,5 +1,5 @@
-//! What is appended is read back, byte for byte, as soon as it is durable and not before.
-#![allow(clippy::unwrap_used, reason = "a test says what it expects by what it unwraps")]
+//! Appended batches are read back byte for byte, as soon as they are durable and not before.
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a test failure")]
 
 #[path = "logs/world.rs"]
 mod world;
@@ -61,14 +61,14 @@ fn a_flush_tells_what_it_carried() {
     let log = world.open(None);
     let flush_once = |log: &Rc<Log>| world.executor.block_on(log.flush_once());
     assert_eq!(flush_once(&log), Flushed::default());
-    // The second finds no room in the first one's buffer and takes its place.
+    // The second batch does not fit in the first one's block.
     for bytes in [10, 5000, 10] {
         log.append(&batch(1, bytes, 0), stamp(), NOW_MS).unwrap();
     }
     assert_eq!(flush_once(&log), Flushed { batches: 3, bytes: 8192 });
     assert!(!log.needs_flush());
     log.append(&batch(1, 10, 0), stamp(), NOW_MS).unwrap();
-    // The block that was begun is written again.
+    // The partial last block is written again.
     assert_eq!(flush_once(&log), Flushed { batches: 1, bytes: 4096 });
     assert_eq!(log.durable_offset(), 4);
 }
@@ -98,7 +98,7 @@ fn appends_during_a_write_join_the_next_one() {
     world.executor.run_for(1);
     for _ in 0..50 {
         log.append(&batch(1, 10, 0), stamp(), NOW_MS).unwrap();
-        assert!(!log.needs_flush(), "the flush that runs takes them along");
+        assert!(!log.needs_flush(), "the running flush covers these appends");
     }
     world.executor.run();
     assert_eq!(log.durable_offset(), 52);
@@ -126,7 +126,7 @@ fn limits_of_a_read_are_kept() {
         assert_eq!(read(0, 3 * bytes - 1, i64::MAX, false), (0, 4, 2 * bytes));
         assert_eq!(read(0, 10 * bytes, 7, false), (0, 6, 3 * bytes));
         assert_eq!(read(5, 10 * bytes, 8, false), (4, 8, 2 * bytes), "from the batch that holds the offset");
-        assert_eq!(read(18, 1, i64::MAX, true), (18, 20, bytes), "the first comes whole");
+        assert_eq!(read(18, 1, i64::MAX, true), (18, 20, bytes), "the first batch is returned regardless of its size");
         assert_eq!(read(18, 1, i64::MAX, false), (18, 18, 0));
         assert_eq!(read(20, 1000, i64::MAX, true), (20, 20, 0));
         assert_eq!(read(3, 1000, 3, true), (3, 3, 0));
@@ -171,7 +171,7 @@ fn old_batches_come_from_disk_and_recent_ones_do_not() {
     assert!(world.cache.held_bytes() <= 40_000);
     assert!(
         matches!(log.read(199, 1000, i64::MAX, true), ReadOutcome::Now(Ok(_))),
-        "reads of old data push out nothing"
+        "reads of old data must not evict the tail"
     );
 }
 
@@ -193,7 +193,7 @@ fn one_who_catches_up_reads_the_disk_in_large_pieces() {
     assert!(world.disk.counters().of(Operation::Read) < 20, "{:?}", world.disk.counters());
 }
 
-/// A log of 300 batches of about 1,000 bytes, none of them in memory.
+/// Builds a log of 300 batches of about 1,000 bytes, none of them cached.
 fn cold(world: World) -> (World, Rc<Log>) {
     cold_with(world, 300, 1, 1000)
 }
@@ -212,7 +212,7 @@ fn cold_with(world: World, batches: usize, records: usize, bytes: usize) -> (Wor
     (world, log)
 }
 
-/// What comes from an offset on, and whether it was in memory.
+/// Reads from `from` and advances it. Returns whether the data was in memory.
 fn read_next(world: &World, log: &Rc<Log>, from: &mut i64) -> bool {
     let (slices, in_memory) = match log.read(*from, 128 << 10, i64::MAX, true) {
         ReadOutcome::Now(slices) => (slices.unwrap(), true),
@@ -228,15 +228,15 @@ fn one_who_reads_in_order_finds_the_next_window_in_memory() {
     let (world, log) = cold(World::new(1));
     let mut from = 0;
     assert!(!read_next(&world, &log, &mut from));
-    assert!(log.read_ahead().is_none(), "one read is no order");
+    assert!(log.read_ahead().is_none(), "one read is not a sequential pattern");
     assert!(!read_next(&world, &log, &mut from));
-    world.executor.block_on(log.read_ahead().expect("two are"));
+    world.executor.block_on(log.read_ahead().expect("two consecutive reads start read-ahead"));
     assert!(read_next(&world, &log, &mut from));
     assert_eq!(from, log.end_offset());
-    assert!(log.read_ahead().is_none(), "that was all");
+    assert!(log.read_ahead().is_none(), "the end of the log was reached");
     from = 150;
     read_next(&world, &log, &mut from);
-    assert!(log.read_ahead().is_none(), "what follows is in memory");
+    assert!(log.read_ahead().is_none(), "the next window is already cached");
 }
 
 #[test]
@@ -257,15 +257,15 @@ fn one_who_comes_while_his_window_is_read_ahead_waits_for_it() {
     read_next(&world, &log, &mut from);
     read_next(&world, &log, &mut from);
     let before = world.disk.counters().of(Operation::Read);
-    let ahead = log.read_ahead().expect("two reads are an order");
+    let ahead = log.read_ahead().expect("two consecutive reads start read-ahead");
     let ReadOutcome::Later(read) = log.read(from, 128 << 10, i64::MAX, true) else {
-        panic!("it is not there yet");
+        panic!("the window must not be cached yet");
     };
     world.executor.spawn(ahead);
     let slices = world.executor.block_on(read).unwrap();
     assert_eq!((slices.first_offset, slices.next_offset), (from, log.end_offset()));
     let reads = world.disk.counters().of(Operation::Read) - before;
-    assert!(reads <= 2, "{reads} reads: of the index's place, and of the window, once");
+    assert!(reads <= 2, "{reads} reads; expected one at the index position and one for the window");
 }
 
 #[test]
@@ -273,7 +273,7 @@ fn reading_ahead_for_many_logs_keeps_to_its_room() {
     let (world, first) = cold(World::new(1));
     let world = World { cache: Rc::new(TailCache::new(1 << 20)), ..world };
     let entry = world.executor.block_on(first.close()).unwrap();
-    // A quarter of the cache is room for two of 112 KiB.
+    // A quarter of the cache holds two windows of 112 KiB.
     let logs = [(); 3].map(|()| world.open(Some(entry.clone())));
     let begun = logs.each_ref().map(|log| {
         let mut from = 0;
@@ -288,7 +288,7 @@ fn reading_ahead_for_many_logs_keeps_to_its_room() {
     let mut from = 0;
     read_next(&world, &log, &mut from);
     read_next(&world, &log, &mut from);
-    assert!(log.read_ahead().is_some(), "logs that are gone give their room back");
+    assert!(log.read_ahead().is_some(), "dropped logs release their read-ahead budget");
 }
 
 #[test]
@@ -303,9 +303,9 @@ fn what_was_read_ahead_and_nobody_comes_for_gives_its_room_back() {
         read_next(&world, log, &mut from);
         log.read_ahead()
     };
-    world.executor.block_on(begins(&logs[0]).expect("there is room for one"));
+    world.executor.block_on(begins(&logs[0]).expect("the budget holds one window"));
     world.cache.age();
-    assert!(begins(&logs[1]).is_none(), "it may still be come for");
+    assert!(begins(&logs[1]).is_none(), "the window is kept until the second call of age");
     world.cache.age();
     assert!(begins(&logs[1]).is_some());
 }
@@ -316,7 +316,7 @@ fn two_who_come_for_the_same_have_the_disk_asked_once() {
     let before = world.disk.counters().bytes_read;
     let [first, second] = [(); 2].map(|()| match log.read(0, 128 << 10, i64::MAX, true) {
         ReadOutcome::Later(read) => read,
-        ReadOutcome::Now(_) => panic!("it is on disk alone"),
+        ReadOutcome::Now(_) => panic!("the data must not be cached"),
     });
     let found = Rc::new(RefCell::new(None));
     let of_first = Rc::clone(&found);
@@ -354,7 +354,7 @@ fn ten_readers_a_window_apart_have_the_disk_asked_once() {
     let mut readers = [0; 10];
     for turn in 1..=20 {
         for (at, from) in readers.iter_mut().take(turn).enumerate() {
-            assert_eq!(read_next(&world, &log, from), at > 0, "reader {at} in turn {turn}");
+            assert_eq!(read_next(&world, &log, from), at > 0, "reader {at} in round {turn}");
         }
     }
 }
@@ -432,7 +432,7 @@ fn segments_roll_by_size_time_and_offsets() {
     world.append(&log, &batch(1, 10, 10_011));
     assert_eq!(bases(&log), [0, 2, 3], "too old");
     log.append(&batch(1, 10, -1), stamp(), NOW_MS + 10_000).unwrap();
-    assert_eq!(bases(&log), [0, 2, 3], "of no age, where the segment's first batch has one");
+    assert_eq!(bases(&log), [0, 2, 3], "a batch without a timestamp does not roll a segment whose first batch has one");
     let keep = Stamp { offsets: Offsets::Keep, ..stamp() };
     let far = stamped(&batch(1, 10, 10_011), 5 + i64::from(i32::MAX));
     log.append(&far, keep, NOW_MS).unwrap();
@@ -482,7 +482,7 @@ fn start_moves_on_and_old_segments_go() {
     let bases: Vec<i64> = log.segments().iter().map(|segment| segment.base_offset).collect();
     assert!(matches!(log.delete_before(101, NOW_MS), Err(Error::OutOfRange { .. })));
     assert_eq!(log.delete_before(bases[2] + 1, NOW_MS).unwrap(), bases[2] + 1);
-    assert_eq!(log.delete_before(3, NOW_MS).unwrap(), bases[2] + 1, "it never moves back");
+    assert_eq!(log.delete_before(3, NOW_MS).unwrap(), bases[2] + 1, "the start offset never decreases");
     assert_eq!(log.segments()[0].base_offset, bases[2]);
     assert!(matches!(world.read(&log, bases[2], 1000), Err(Error::OutOfRange { .. })));
     let slices = world.read(&log, bases[2] + 1, 1).unwrap();
@@ -491,7 +491,7 @@ fn start_moves_on_and_old_segments_go() {
     world.executor.block_on(log.sweep(i64::MAX)).unwrap();
     let is_gone = |base: i64| !world.disk.paths().iter().any(|path| path.contains(&format!("{base:020}.")));
     assert!(is_gone(bases[0]) && is_gone(bases[1]) && !is_gone(bases[2]));
-    // All of it: an empty segment says where the log goes on.
+    // Delete everything: an empty segment preserves the log end offset.
     assert_eq!(log.delete_before(100, NOW_MS).unwrap(), 100);
     world.settle(&log);
     let logs: Vec<String> = world.disk.paths().into_iter().filter(|path| path.ends_with(".log")).collect();
@@ -543,7 +543,7 @@ fn idle_log_takes_little_memory() {
     assert_eq!(disk.paths().len(), 0);
 }
 
-/// Apache Kafka's cleaner leaves such.
+/// Apache Kafka's cleaner can leave empty segments.
 #[test]
 fn empty_segments_are_passed_over_before_they_are_sealed() {
     let world = World::new(1);

@@ -1,5 +1,5 @@
-//! No parser of files is harmed by what it reads: whatever the bytes, an answer or an error.
-#![allow(clippy::disallowed_methods, reason = "fixtures lie in the source tree, not in a data directory")]
+//! File parsers return a value or an error for arbitrary bytes, and never panic.
+#![allow(clippy::disallowed_methods, reason = "fixtures are in the source tree, not in a data directory")]
 
 use std::fs;
 use std::path::Path;
@@ -16,10 +16,10 @@ use storage::{catalogue, checkpoint, data_dir};
 
 const ROUNDS: u64 = 20_000;
 
-/// Gives `parse` many damaged versions of a file.
+/// Passes many corrupted versions of a fixture to `parse`.
 fn torment(fixture: &str, parse: impl Fn(&[u8])) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/kafka-4.3").join(fixture);
-    torment_bytes(&fs::read(path).expect("a fixture"), parse);
+    torment_bytes(&fs::read(path).expect("the fixture is readable"), parse);
 }
 
 fn torment_bytes(clean: &[u8], parse: impl Fn(&[u8])) {
@@ -91,7 +91,7 @@ fn damaged_aborted_index_does_no_harm() {
     });
 }
 
-/// The checksum is put right again half of the time, so that what lies behind it is tried too.
+/// The checksum is often recomputed, so that the code behind the checksum is exercised too.
 #[test]
 fn damaged_snapshot_does_no_harm() {
     torment("recovered/codecs-0/00000000000000000052.snapshot", |bytes| {
@@ -179,7 +179,7 @@ fn damaged_catalogue_does_no_harm() {
     frames.iter().for_each(|frame| bytes.extend_from_slice(frame.as_bytes()));
     torment_bytes(&bytes, |bytes| {
         if let Ok(decoded) = catalogue::decode(bytes, directory_id) {
-            // A checksum of 32 bits is good enough that none of these came through changed.
+            // The 32-bit checksum is strong enough that no modified entry gets through.
             for found in decoded.entries {
                 assert_eq!(found, entry(&found.topic));
             }

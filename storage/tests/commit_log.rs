@@ -1,4 +1,4 @@
-//! Several logs with one commit log: what it takes for them together is as safe as what each writes for itself.
+//! Several logs sharing one commit log: a group commit is as safe as each log writing its own segment.
 #![allow(clippy::unwrap_used, reason = "part of tests")]
 
 #[path = "commit_log/costs.rs"]
@@ -26,7 +26,7 @@ use world::{NOW_MS, batch, split, split_bytes, stamp, stamped};
 
 const LOGS: usize = 6;
 
-/// Logs of one core, with what was appended to each and how much of that was acknowledged.
+/// The logs of one core, with the batches appended to each and the acknowledged offsets.
 struct Core {
     random: Random,
     disk: MemoryDisk,
@@ -34,11 +34,11 @@ struct Core {
     config: LogConfig,
     limits: Limits,
     commit_log: Rc<CommitLog>,
-    /// Without one, each log has a task of its own.
+    /// If `None`, each log flushes in its own task.
     group_commit: Option<Rc<GroupCommit>>,
     logs: Vec<Rc<Log>>,
     appended: Vec<Vec<Vec<u8>>>,
-    /// By offset, all batches that ever had it: what was taken back may be there again after a crash, if nothing followed.
+    /// The rolled-back batches of each log, by offset. One may reappear after a crash if nothing replaced it.
     taken_back: Vec<BTreeMap<usize, Vec<Vec<u8>>>>,
     given_up: Vec<Vec<GivenUp>>,
     acked: Rc<RefCell<[i64; LOGS]>>,
@@ -67,7 +67,7 @@ impl Core {
         let (disk, executor) = (MemoryDisk::new(seed), Executor::new(seed));
         let commit_log = CommitLog::new(Rc::new(disk.clone()), 0, 1, 99, limits.file_bytes);
         let mut random = Random::new(seed);
-        // Some roll often, so that what is not flushed lies in two segments.
+        // Some runs roll often, so that unflushed data spans two segments.
         let segment_bytes = if random.one_in(2) { 6000 } else { 1 << 20 };
         let mut core = Self {
             random,
@@ -90,7 +90,7 @@ impl Core {
         core
     }
 
-    /// All logs, with what the last run's commit log had of them.
+    /// Opens all logs and replays the previous run's commit log into them.
     fn open(&mut self) -> Result<(), Error> {
         self.runs += 1;
         let disk: Rc<dyn Disk> = Rc::new(self.disk.clone());
@@ -187,7 +187,7 @@ impl Core {
         }
     }
 
-    /// Appends that make every log's file ready for more: the first go there directly.
+    /// Creates and preallocates every log's file. The first appends bypass the commit log.
     fn warm_up(&mut self) {
         for round in 0..4 {
             for at in 0..LOGS {
@@ -221,7 +221,7 @@ impl Core {
         }
     }
 
-    /// A write somewhere finds no room, also where something is there already. Or there is room again.
+    /// Randomly injects `ENOSPC`, even for overwrites, or clears all faults.
     fn run_full_or_not(&mut self) {
         self.disk.heal();
         if self.random.one_in(2) {
@@ -235,14 +235,14 @@ impl Core {
         }
     }
 
-    /// All that readers may see is what was appended.
+    /// Checks that everything readable matches what was appended.
     fn read(&self, at: usize) {
         for (from, found) in self.batches(at).into_iter().enumerate() {
             assert_eq!(found, self.appended[at][from], "log {at}, offset {from}");
         }
     }
 
-    /// As far as they can be read.
+    /// Reads a log's batches, stopping early at an injected I/O error.
     fn batches(&self, at: usize) -> Vec<Vec<u8>> {
         let log = &self.logs[at];
         let (mut from, mut all) = (log.start_offset(), Vec::new());
@@ -254,7 +254,7 @@ impl Core {
                     read => read.unwrap(),
                 },
             };
-            assert!(slices.next_offset > from, "a read gets on");
+            assert!(slices.next_offset > from, "a read must make progress");
             from = slices.next_offset;
             all.extend(split(&slices).iter().map(|batch| batch.to_vec()));
         }
@@ -270,7 +270,7 @@ impl Core {
         self.disk = if loses_power { self.disk.crash(seed) } else { self.disk.kill(seed) };
         self.has_fault = false;
         if self.limits.segment_write_bytes == 0 {
-            // As somebody else would who starts on the logs' own files.
+            // Remove the commit logs, like a broker that starts on the segment files alone.
             for name in self.names() {
                 self.executor.block_on(self.disk.remove(&name)).unwrap();
             }
@@ -279,7 +279,7 @@ impl Core {
         assert!(self.given_up.iter().all(Vec::is_empty), "{:?}", self.given_up);
         for (at, acked) in acked.iter().enumerate() {
             let end = self.logs[at].end_offset();
-            assert!(end >= *acked, "log {at}: acknowledged up to {acked}, there up to {end}");
+            assert!(end >= *acked, "log {at}: acknowledged up to {acked}, recovered up to {end}");
             assert_eq!(end, self.logs[at].durable_offset());
             self.take_over(at, usize::try_from(*acked).unwrap());
         }
@@ -288,7 +288,8 @@ impl Core {
 }
 
 impl Core {
-    /// What was not acknowledged may be there, in any form that it ever had.
+    /// Checks a recovered log and adopts its content. An unacknowledged offset may hold any batch that ever
+    /// had it.
     fn take_over(&mut self, at: usize, acked: usize) {
         let found = self.batches(at);
         for (offset, batch) in found.iter().enumerate() {
@@ -301,8 +302,8 @@ impl Core {
         self.taken_back[at].clear();
     }
 
-    /// The power fails, and the first log's own file has only its first `batches`: what was not flushed is gone, or it is an
-    /// older copy.
+    /// Crashes and truncates the first log's file to its first `batches`, as if unsynced data was lost or the
+    /// file was an older copy.
     fn cut_file(&mut self, batches: usize) {
         self.executor.kill();
         self.disk = self.disk.kill(1);
@@ -312,7 +313,7 @@ impl Core {
         self.disk.put(&path(0), &content);
     }
 
-    /// Somebody else starts on the logs' own files, and leads in a new epoch.
+    /// Simulates another broker that starts on the segment files alone and appends in a new leader epoch.
     fn lead_elsewhere(&self, batches: usize) -> Vec<Vec<u8>> {
         let (disk, config): (Rc<dyn Disk>, _) = (Rc::new(self.disk.clone()), self.config.clone());
         let opening = Log::open(disk, dir(0), config, None, Rc::new(TailCache::new(0)), NOW_MS);
@@ -374,7 +375,7 @@ fn what_finds_no_room_is_taken_back_and_does_not_come_back_behind_others() {
                 core.run_all();
                 let is_well =
                     |log: &Rc<Log>| log.durable_offset() == log.end_offset() && log.fenced().is_none();
-                assert!(core.logs.iter().all(is_well), "seed {seed}: with room again all is taken");
+                assert!(core.logs.iter().all(is_well), "seed {seed}: all appends must succeed once space is available");
             }
             let loses_power = core.random.one_in(2);
             core.crash(loses_power);
@@ -382,7 +383,7 @@ fn what_finds_no_room_is_taken_back_and_does_not_come_back_behind_others() {
     }
 }
 
-/// With ten batches each, the last ones in the commit log.
+/// Builds a core whose first log has ten batches, the last ones in the commit log.
 fn core_with_ten(seed: u64) -> Core {
     let mut core = Core::new(seed, 1 << 20);
     core.config.segment_bytes = 1 << 20;
@@ -436,7 +437,7 @@ fn log_older_than_its_commit_log_goes_on_from_its_own_end() {
     let missing = GivenUp { first_offset: first as i64 - 1, last_offset: 9, why: Why::Missing };
     assert_eq!(core.given_up[0], [missing]);
     assert_eq!(core.logs[0].end_offset(), first as i64 - 1);
-    // One more, and the old ones would fit again, had they not been disowned.
+    // After one more append, the old frames would line up again unless they are revoked.
     core.executor.block_on(core.logs[0].disown_left()).unwrap();
     core.appended[0].truncate(first - 1);
     core.acked.borrow_mut()[0] = 0;
@@ -474,7 +475,7 @@ fn appends_of_many_logs_go_together() {
     core.executor.run();
     let after = (core.commit_log.written(), core.disk.counters());
     let rounds = after.0.rounds - before.0.rounds;
-    // Whoever comes when a round is on its way goes with the next.
+    // An append that arrives during a group commit joins the next group.
     assert!(rounds <= LOGS as u64 / 2, "{rounds}");
     assert_eq!(after.0.frames - before.0.frames, LOGS as u64);
     assert_eq!(after.1.durable_writes - before.1.durable_writes, rounds);
@@ -493,13 +494,13 @@ fn a_log_that_is_never_quiet_is_flushed_once_when_asked() {
         core.warm_up();
         let before = core.disk.counters().of(Operation::Sync);
         let mut syncing = core.logs[0].sync();
-        // A slow device: whenever it is asked, more has landed.
+        // Simulate a slow device: more data has been appended at every poll.
         while syncing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
             core.append(0, 40);
             core.executor.run();
             assert!(
                 core.disk.counters().of(Operation::Sync) - before <= 1,
-                "seed {seed}: it is flushed again and again"
+                "seed {seed}: the log was fsynced repeatedly"
             );
         }
         assert_eq!(core.disk.counters().of(Operation::Sync) - before, 1, "seed {seed}");
@@ -554,11 +555,12 @@ fn group_that_fails_fences_its_logs_and_nobody_else() {
     assert_eq!(fenced, [true, true, false, false, false, false]);
     core.append(2, 100);
     core.run_all();
-    assert_eq!(core.logs[2].durable_offset(), core.logs[2].end_offset(), "it flushes for itself");
+    assert_eq!(core.logs[2].durable_offset(), core.logs[2].end_offset(), "the log writes its segment directly");
     core.crash(true);
 }
 
-/// The first log has something in the commit log, up to the offset told, and could not flush its own file.
+/// Builds a core whose first log failed to fsync its segment and has data in the commit log up to the
+/// returned offset.
 fn core_with_a_stuck_log(seed: u64) -> (Core, i64) {
     let mut core = Core::new(seed, 64 << 10);
     core.warm_up();
@@ -583,7 +585,7 @@ fn log_that_cannot_flush_its_own_file_loses_nothing() {
         (1..LOGS).for_each(|at| core.append(at, 200));
         core.run_all();
     }
-    assert!(!core.executor.block_on(core.commit_log.remove()).unwrap(), "it holds what nothing else does");
+    assert!(!core.executor.block_on(core.commit_log.remove()).unwrap(), "the commit log holds the only durable copy");
     core.crash(true);
     assert_eq!(core.logs[0].end_offset(), end);
 }
@@ -607,7 +609,7 @@ fn file_stays_after(steps: u64) {
     let upkeep = core.commit_log.upkeep();
     core.executor.spawn(async move { drop(upkeep.await) });
     core.executor.run_for(steps);
-    assert!(!core.executor.block_on(core.commit_log.remove()).unwrap(), "it holds what nothing else does");
+    assert!(!core.executor.block_on(core.commit_log.remove()).unwrap(), "the commit log holds the only durable copy");
     core.crash(true);
     assert_eq!(core.logs[0].end_offset(), end);
 }
@@ -628,7 +630,7 @@ fn damage_in_the_middle_is_told_and_a_torn_end_is_not_damage() {
         (0..round.len()).step_by(4096).filter(|at| round[*at..].starts_with(b"MSTRMCMT")).collect();
     let (middle, last) = (starts[starts.len() - 3], starts[starts.len() - 1]);
     core.disk.flip_bit(&name, last as u64 + 50, 1);
-    assert!(core.left().unwrap().frames.len() < frames, "the last one counts as torn");
+    assert!(core.left().unwrap().frames.len() < frames, "a corrupt last group counts as torn");
     core.disk.flip_bit(&name, last as u64 + 50, 1);
     core.disk.flip_bit(&name, middle as u64 + 50, 1);
     match core.left() {
@@ -648,7 +650,7 @@ fn corruption_of_the_last_group_of_an_earlier_region_is_reported() {
         let is_start = |at: &usize| file[*at..].starts_with(b"MSTRMCMT");
         (4096..file.len()).step_by(4096).filter(is_start).map(|at| at as u64).collect()
     };
-    // Without upkeep nothing is reclaimed: both regions are live in the end.
+    // Without maintenance nothing is reclaimed, so both regions end up live.
     for _ in 0..8 {
         core.logs[0].append(&batch(1, 10, NOW_MS), stamp(), NOW_MS).unwrap();
         core.executor.block_on(core.logs[0].flush());
@@ -659,7 +661,7 @@ fn corruption_of_the_last_group_of_an_earlier_region_is_reported() {
         unnoticed.extend(core.left().ok().map(|left| frames - left.frames.len()).filter(|lost| *lost > 0));
         core.disk.flip_bit(&name, start + 50, 1);
     }
-    assert!(frames > 4, "more than one region holds");
+    assert!(frames > 4, "the frames must span more than one region");
     assert_eq!(unnoticed, [1], "only the very last group counts as torn");
 }
 
@@ -706,7 +708,7 @@ fn what_a_follower_has_fetched_outlasts_a_full_disk() {
     core.disk.fail(Fault::on(Operation::Write).errno(ENOSPC).sticky());
     core.append(0, 100);
     let ReadOutcome::Now(Ok(fetched)) = log.read_for_follower(end, 1 << 20, true) else {
-        panic!("in memory")
+        panic!("the batch must be in memory")
     };
     assert_eq!(fetched.parts.concat(), core.appended[0][end as usize]);
     core.executor.run();

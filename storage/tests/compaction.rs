@@ -1,5 +1,6 @@
-//! Of each key the newest record stays, at its offset; all else about a log is as it was, whatever happens meanwhile.
-#![allow(clippy::unwrap_used, reason = "a test says what it expects by what it unwraps")]
+//! Compaction keeps the newest record of each key at its offset and changes nothing else, despite concurrent
+//! operations and faults.
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a test failure")]
 
 #[path = "compaction/cleaning.rs"]
 mod cleaning;
@@ -25,7 +26,7 @@ fn config() -> LogConfig {
     LogConfig { segment_bytes: 1200, index_interval_bytes: 200, is_compacted: true, ..LogConfig::default() }
 }
 
-/// A log of small segments, the last of which is left with one record.
+/// Builds a log of small segments whose active segment holds one record.
 fn filled(world: &World, batches: &[Vec<u8>]) -> Rc<Log> {
     let log = world.open(None);
     for batch in batches {
@@ -35,7 +36,7 @@ fn filled(world: &World, batches: &[Vec<u8>]) -> Rc<Log> {
     log
 }
 
-/// Has the segments roll, so that all before can be compacted.
+/// Rolls the active segment, so that all earlier data can be compacted.
 fn seal(world: &World, log: &Rc<Log>) {
     let count = log.segments().len();
     while log.segments().len() == count {
@@ -71,11 +72,11 @@ fn newest_record_of_each_key_stays_at_its_offset() {
     assert_eq!(offsets, [53, 54, 55, 56, 57, 58, 59]);
     assert_eq!((log.start_offset(), log.end_offset()), (0, end));
     assert_eq!(log.segments().last(), before.last(), "the active segment is not touched");
-    // As Kafka does: neighbours become one by the size they had.
+    // As in Kafka, adjacent segments are grouped by their size before compaction.
     world.compact_all(&log, NOW_MS);
     assert!(log.segments().len() <= 3);
     assert_eq!(found(&world, &log).len(), 7);
-    // What is there is found from everywhere.
+    // A read from any removed offset finds the next retained record.
     for from in 0..53 {
         assert_eq!(world.read(&log, from, 1).unwrap().first_offset, 53);
     }
@@ -134,7 +135,7 @@ fn tombstones_go_once_their_horizon_has_passed() {
     let bytes = world.read(&log, 2, 1).unwrap().parts.concat();
     let batch = BatchView::parse(&bytes).unwrap();
     assert_eq!(batch.delete_horizon_ms(), Some(10_500));
-    assert_eq!(world.records(&log)[1].timestamp, 1000, "the record keeps its time");
+    assert_eq!(world.records(&log)[1].timestamp, 1000, "the record keeps its timestamp");
     compact(10_499);
     assert_eq!(found(&world, &log).len(), 2);
     compact(10_500);
@@ -182,7 +183,7 @@ fn aborted_records_go_and_markers_follow_when_nothing_is_left_of_them() {
     log.replicated_up_to(100);
     let compact = |now_ms| world.compact(&log, Task { delete_retention_ms: 500, ..task(&log, 0, now_ms) });
     compact(10_000).unwrap();
-    // The aborted batch goes at once. Its marker stays: it was needed until now.
+    // The aborted batch is removed immediately. Its marker stays, because it was needed until now.
     assert_eq!(offsets(&log), [0, 2, 3, 4, 5, 6]);
     assert_eq!(aborted(&log), 1);
     compact(10_100).unwrap();
@@ -198,7 +199,7 @@ fn aborted_records_go_and_markers_follow_when_nothing_is_left_of_them() {
     world.append(&log, &one("c", "new"));
     seal(&world, &log);
     compact(20_000).unwrap();
-    assert_eq!(offsets(&log), [0, 3, 4, 5, 6], "the last of each producer stays, empty");
+    assert_eq!(offsets(&log), [0, 3, 4, 5, 6], "each producer's last batch is kept, empty");
 }
 
 #[test]
@@ -240,7 +241,7 @@ fn last_batch_of_each_producer_survives_empty() {
         .map(|batch| (batch.base_offset(), batch.producer_id(), batch.base_sequence()))
         .collect();
     assert_eq!(empty, [(1, 1, 1), (2, 2, 9)]);
-    // Also to one who knows nothing but the log.
+    // The producer state must also be recoverable from the log alone.
     let world = world.crashed(1);
     for path in world.disk.paths().into_iter().filter(|path| path.ends_with(".snapshot")) {
         world.executor.block_on(storage::disk::Disk::remove(&world.disk, &path)).unwrap();
@@ -273,7 +274,7 @@ fn little_memory_takes_several_passes() {
             break;
         }
         let compacted = world.compact(&log, task).unwrap();
-        assert!(compacted.first_dirty > first_dirty, "each pass gets on");
+        assert!(compacted.first_dirty > first_dirty, "each pass must make progress");
         first_dirty = compacted.first_dirty;
         passes += 1;
     }
@@ -446,7 +447,7 @@ fn log_can_be_closed_or_deleted_in_the_middle() {
     }
 }
 
-/// Pauses as `pause` says of so many bytes.
+/// Hooks that throttle with the given `pause` function.
 fn pausing(pause: impl Fn(u64) -> LocalFuture<'static, ()> + 'static) -> Means {
     Means { pause: Rc::new(pause), ..means() }
 }
@@ -467,7 +468,7 @@ fn every_byte_read_and_written_is_told() {
     });
     let done = world.executor.block_on(log.compact(task(&log, 0, NOW_MS), counting)).unwrap();
     assert_eq!(told.get(), done.read_bytes + done.written_bytes);
-    assert_eq!(done.read_bytes, 2 * done.bytes_before, "once for the keys, once to be written anew");
+    assert_eq!(done.read_bytes, 2 * done.bytes_before, "the data is read once for the keys and once for the rewrite");
     assert!(done.written_bytes >= done.bytes_after && done.bytes_after > 0);
 }
 
@@ -489,10 +490,10 @@ fn nothing_that_it_wrote_is_left_for_an_append_to_flush() {
         }
     });
     world.executor.block_on(log.compact(task(&log, 0, NOW_MS), looking)).unwrap();
-    assert!(seen.get() > 0, "there was something to look at");
+    assert!(seen.get() > 0, "the check must have seen compaction output");
 }
 
-/// However few bytes a second it may move.
+/// Closing or deleting a log does not wait for the throttle, however low the rate limit.
 #[test]
 fn pause_without_an_end_holds_up_nobody() {
     for pauses in 0..16 {
@@ -531,7 +532,7 @@ fn pause_without_an_end_holds_up_nobody() {
     }
 }
 
-/// What Kafka's own cleaner leaves when it is killed between its steps.
+/// Simulates the files that Kafka's cleaner leaves when it is killed between steps.
 #[test]
 fn swaps_that_kafka_did_not_finish_are_finished() {
     let world = World::with(1, config());
@@ -568,7 +569,7 @@ fn swaps_that_kafka_did_not_finish_are_finished() {
     let recovered = found(&world, &log);
     assert_eq!(recovered.iter().filter(|record| !expected.contains(record)).count(), 0);
     assert_eq!(recovered, expected);
-    // One that was still being written is worth nothing.
+    // A `.cleaned` file that was still being written is discarded.
     let disk = storage::disk::memory::MemoryDisk::new(2);
     for (path, bytes) in &old {
         disk.put(path, bytes);

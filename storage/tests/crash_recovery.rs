@@ -1,5 +1,5 @@
-//! What was acknowledged is there after a crash, whatever the catalogue says, and little is read to find out.
-#![allow(clippy::unwrap_used, reason = "a test says what it expects by what it unwraps")]
+//! Acknowledged data survives a crash with any catalogue, and recovery reads little.
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a test failure")]
 
 #[path = "logs/world.rs"]
 mod world;
@@ -36,7 +36,7 @@ fn acknowledged_batches_survive_a_power_cut_with_any_catalogue() {
             expected.push(stamped(&batch, at));
         }
         let good = log.checkpoint();
-        // One more is on its way.
+        // One more append is in flight.
         let unsure = batch(1, 700, 33);
         log.append(&unsure, stamp(), NOW_MS).unwrap();
         world.executor.spawn(log.flush());
@@ -67,7 +67,7 @@ fn recovery_reads_what_lies_behind_the_checkpoint_and_no_more() {
     assert_eq!(log.end_offset(), 3020);
     let read = world.disk.counters().bytes_read;
     assert!(read < 250_000, "{read} bytes were read of {}", log.size_bytes());
-    // What the index lacks is made up for, so that reads find their way at once.
+    // Maintenance rebuilds the missing index entries, so that reads can seek directly.
     assert!(log.wants_upkeep());
     world.settle(&log);
     world.disk.reset_counters();
@@ -77,7 +77,7 @@ fn recovery_reads_what_lies_behind_the_checkpoint_and_no_more() {
 
 #[test]
 fn process_that_is_killed_loses_nothing_later_either() {
-    // What recovery read may have been in flight: only once it is flushed may more be built on it.
+    // The data that recovery read may not be durable yet, so it must be fsynced before more is appended.
     for seed in 0..30 {
         let world = World::new(seed);
         let log = world.open(None);
@@ -133,7 +133,7 @@ fn producers_are_known_for_as_long_as_they_write_however_old_their_records_are()
             BatchHeader { producer_id: 7, producer_epoch: 0, base_sequence, ..BatchHeader::default() };
         of_producer(header, 1, 200, 5)
     };
-    // As a catalogue tells of them, and as Kafka's snapshots do.
+    // Recover the producers from a catalogue, and from Kafka's snapshots.
     for knows_catalogue in [true, false] {
         let world = World::with(1, config.clone());
         let log = world.open(None);
@@ -148,7 +148,7 @@ fn producers_are_known_for_as_long_as_they_write_however_old_their_records_are()
         log.expire_producers(NOW_MS + 999);
         assert!(log.append(&sent(6), stamp(), NOW_MS).unwrap().duplicate);
         log.expire_producers(NOW_MS + 1000);
-        assert!(log.producers().is_empty(), "silent for long enough");
+        assert!(log.producers().is_empty(), "the producer has been idle long enough to expire");
     }
 }
 
@@ -159,7 +159,7 @@ fn five_batches_may_be_sent_again_though_a_snapshot_has_only_the_last() {
             BatchHeader { producer_id: 7, producer_epoch: 0, base_sequence, ..BatchHeader::default() };
         of_producer(header, 1, 400_000, 5)
     };
-    // That of a stop, and that of a roll two batches before the end.
+    // Use the snapshot of a clean close, and that of a roll two batches before the end.
     for segment_bytes in [1 << 30, 7_300_000] {
         let world = World::with(1, LogConfig { segment_bytes, ..LogConfig::default() });
         let log = world.open(None);

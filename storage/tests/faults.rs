@@ -1,5 +1,5 @@
-//! A failed write or flush fences the log; a full disk does not.
-#![allow(clippy::unwrap_used, reason = "a test says what it expects by what it unwraps")]
+//! A failed write or fsync fences the log; a full disk does not.
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a test failure")]
 
 #[path = "logs/world.rs"]
 mod world;
@@ -37,9 +37,9 @@ fn failed_write_fences_the_log_for_good() {
     }
     assert!(!log.needs_flush() && !log.wants_upkeep());
     assert_eq!(log.durable_offset(), 1);
-    assert_eq!(world.read_all(&log, 1000).unwrap(), [stamped(&first, 0)], "what is durable is still read");
+    assert_eq!(world.read_all(&log, 1000).unwrap(), [stamped(&first, 0)], "durable data stays readable");
     assert!(world.executor.block_on(log.close()).is_err());
-    // Opened anew it goes on.
+    // After reopening, the log accepts appends again.
     let log = world.open(Some(log.checkpoint()));
     assert!(log.end_offset() >= 1);
     world.append(&log, &batch(1, 100, 0));
@@ -74,9 +74,9 @@ fn full_disk_takes_appends_back_and_heals() {
     world.settle(&log);
     assert!(matches!(world.executor.block_on(waiting), Err(Error::Full)));
     assert!(log.fenced().is_none());
-    assert_eq!((log.end_offset(), log.durable_offset()), (1, 1), "as if it had never been");
+    assert_eq!((log.end_offset(), log.durable_offset()), (1, 1), "the append was rolled back");
     assert_eq!(world.read_all(&log, 1 << 20).unwrap().len(), 1);
-    // The producer's state went back too: what comes next is the same batch again.
+    // The producer state was rolled back too, so the same batch is expected again.
     let refused = log.append(&idempotent(2, 10), stamp(), NOW_MS);
     assert!(matches!(refused, Err(AppendError::OutOfOrderSequence)));
     world.disk.set_capacity(1 << 30);
@@ -90,7 +90,7 @@ fn full_disk_takes_appends_back_and_heals() {
     assert!(log.append(&idempotent(2, 10), stamp(), NOW_MS).unwrap().duplicate);
 }
 
-/// An unknown producer may begin anywhere, but not with what it sent behind a batch that was refused.
+/// An unknown producer may start at any sequence number, but not with a batch sent after a rejected one.
 #[test]
 fn nothing_gets_ahead_of_a_producers_first_batch_that_had_no_room() {
     let world = World::new(1);
@@ -107,7 +107,7 @@ fn nothing_gets_ahead_of_a_producers_first_batch_that_had_no_room() {
         log.append(&appended, stamp(), NOW_MS).unwrap();
     }
     world.settle(&log);
-    assert_eq!(log.end_offset(), 1, "both were taken back");
+    assert_eq!(log.end_offset(), 1, "both appends were rolled back");
     world.disk.set_capacity(1 << 30);
     for ahead in [1, 2] {
         let refused = log.append(&idempotent(ahead, 10), stamp(), NOW_MS);
@@ -235,14 +235,14 @@ fn a_file_that_can_be_made_anew_fences_nothing() {
             );
             log.retry_upkeep();
             world.settle(&log);
-            assert!(log.take_late().is_empty(), "{operation:?} of {file} is said once");
+            assert!(log.take_late().is_empty(), "{operation:?} of {file} is reported once");
             world.disk.reset_counters();
             world.append(&log, &batch(1, 10, 0));
-            assert_eq!(world.disk.counters().of(Operation::Rename), 0, "not tried again with each append");
+            assert_eq!(world.disk.counters().of(Operation::Rename), 0, "the job is not retried on each append");
             world.disk.heal();
             log.retry_upkeep();
             world.settle(&log);
-            assert!(world.disk.paths().iter().any(|path| path.contains(file)), "{file} is there");
+            assert!(world.disk.paths().iter().any(|path| path.contains(file)), "{file} was written");
             let entry = world.executor.block_on(log.close()).unwrap();
             assert_eq!(world.read_all(&world.open(Some(entry)), 1 << 20).unwrap().len(), 10);
         }

@@ -1,6 +1,6 @@
-//! Files written by Apache Kafka 4.3.1 are understood, and written back byte for byte.
-#![allow(clippy::unwrap_used, reason = "a test says what it expects by what it unwraps")]
-#![allow(clippy::disallowed_methods, reason = "fixtures lie in the source tree, not in a data directory")]
+//! Files written by Apache Kafka 4.3.1 are parsed correctly and encoded again byte for byte.
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a test failure")]
+#![allow(clippy::disallowed_methods, reason = "fixtures are in the source tree, not in a data directory")]
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use storage::segment::aborted_index::{AbortedIndex, AbortedTransaction};
 use storage::segment::offset_index::OffsetIndex;
 use storage::segment::time_index::TimeIndex;
 
-/// `log.index.size.max.bytes` of the broker that wrote them.
+/// `log.index.size.max.bytes` of the broker that wrote the fixtures.
 const INDEX_BYTES: usize = 65_536;
 
 fn root() -> PathBuf {
@@ -24,17 +24,17 @@ fn root() -> PathBuf {
 }
 
 fn bytes_of(path: &str) -> Vec<u8> {
-    fs::read(root().join(path)).expect("a fixture")
+    fs::read(root().join(path)).expect("the fixture is readable")
 }
 
 fn files_below(folder: &Path, found: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).expect("a folder of fixtures") {
-        let path = entry.expect("an entry").path();
+    for entry in fs::read_dir(folder).expect("the fixture directory is readable") {
+        let path = entry.expect("the directory entry is readable").path();
         if path.is_dir() { files_below(&path, found) } else { found.push(path) }
     }
 }
 
-/// Decodes and encodes again. None for a file whose bytes are not ours to make.
+/// Decodes and re-encodes a file. Returns `None` for kinds of file that are not compared.
 fn written_back(name: &str, bytes: &[u8]) -> Option<Vec<u8>> {
     if let Some((base_offset, file, _)) = format::parse_segment_file_name(name) {
         return match file {
@@ -73,8 +73,8 @@ fn every_file_is_written_back_byte_for_byte() {
     files_below(&root(), &mut files);
     let mut compared = 0;
     for path in files {
-        let name = path.file_name().and_then(|name| name.to_str()).expect("a name");
-        let bytes = fs::read(&path).expect("a fixture");
+        let name = path.file_name().and_then(|name| name.to_str()).expect("the file name is UTF-8");
+        let bytes = fs::read(&path).expect("the fixture is readable");
         if let Some(again) = written_back(name, &bytes) {
             assert_eq!(again, bytes, "{}", path.display());
             compared += 1;
@@ -164,8 +164,8 @@ fn directory_is_taken_over_as_it_is() {
     let mut files = Vec::new();
     files_below(&root().join("clean"), &mut files);
     for path in files {
-        let name = path.strip_prefix(root().join("clean")).expect("below it").to_str().expect("a name");
-        disk.put(name, &fs::read(&path).expect("a fixture"));
+        let name = path.strip_prefix(root().join("clean")).expect("the path is under the fixture root").to_str().expect("the path is UTF-8");
+        disk.put(name, &fs::read(&path).expect("the fixture is readable"));
     }
     disk.put("to-be-deleted-0.fff1961972b1451dbbad90ad5fe762e0-delete/partition.metadata", b"");
     let (listing, facts) = Executor::new(1).block_on(async {

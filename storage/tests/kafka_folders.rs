@@ -1,9 +1,9 @@
-//! Logs that Apache Kafka 4.3.1 wrote, stopped in order, killed, or recovered, hold the same records here.
+//! Logs written by Apache Kafka 4.3.1 (cleanly stopped, killed or recovered) yield the same records here.
 //!
-//! A few folders lie among the fixtures. Whole data directories, with what Kafka's own tool says of them, are looked for
-//! beside the checkout, in `shared/kafka/disk`.
-#![allow(clippy::unwrap_used, reason = "a test says what it expects by what it unwraps")]
-#![allow(clippy::disallowed_methods, reason = "fixtures lie in the source tree, not in a data directory")]
+//! The fixtures contain a few partition directories. Complete data directories, with the output of Kafka's
+//! dump tool, are read from `shared/kafka/disk` next to the checkout, if present.
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a test failure")]
+#![allow(clippy::disallowed_methods, reason = "fixtures are in the source tree, not in a data directory")]
 
 #[path = "logs/archive.rs"]
 mod archive;
@@ -31,7 +31,7 @@ use storage::producers::Producers;
 use storage::segment::aborted_index::AbortedIndex;
 use world::{NOW_MS, World};
 
-/// One batch, in the words of Kafka's dump tool.
+/// One batch as printed by Kafka's dump tool.
 #[derive(Debug, PartialEq, Eq)]
 struct Told {
     base_offset: i64,
@@ -58,7 +58,7 @@ impl Told {
         }
     }
 
-    /// `baseOffset: 0 lastOffset: 2 count: 3 ...`
+    /// Parses a line such as `baseOffset: 0 lastOffset: 2 count: 3 ...`.
     fn parse(line: &str) -> Option<Self> {
         let words: Vec<&str> = line.split_ascii_whitespace().collect();
         let field = |name: &str| {
@@ -77,7 +77,7 @@ impl Told {
     }
 }
 
-/// What the tool says of each folder's segments, in the order of their offsets.
+/// Parses the dump tool's output into the batches of each partition directory, in offset order.
 fn told(listing: &str) -> BTreeMap<String, Vec<Told>> {
     let mut all: BTreeMap<String, Vec<Told>> = BTreeMap::new();
     let mut folder = None;
@@ -113,7 +113,7 @@ fn partitions(files: &Files) -> BTreeSet<String> {
     folders.filter(is_ours).collect()
 }
 
-/// What Kafka's checkpoint files say of one partition.
+/// Builds one partition's entry from Kafka's checkpoint files.
 fn checkpoints(files: &Files, topic: &str, partition: i32) -> Entry {
     let read = |name: &str| {
         let lines = files.get(name).map_or_else(Vec::new, |bytes| parse_offsets(bytes).unwrap());
@@ -168,7 +168,8 @@ fn open(files: &Files, folder: &str, knows_checkpoints: bool) -> Opened {
     Opened { world, log, batches }
 }
 
-/// Opened, closed, and opened again by every way there is, it stays the same.
+/// Checks that the log is unchanged after closing it and reopening it with a clean, an unclean and no
+/// catalogue entry.
 fn check_it_stays(opened: Opened, folder: &str) {
     let Opened { world, log, batches } = opened;
     let (start, end, segments) = (log.start_offset(), log.end_offset(), log.segments());
@@ -196,7 +197,7 @@ fn check_it_stays(opened: Opened, folder: &str) {
     }
 }
 
-/// The batches that a reader can reach: those from the one that holds the log's start on.
+/// The readable batches, starting with the one that holds the log start offset.
 fn from_start(told: &[Told], start: i64) -> &[Told] {
     &told[told.partition_point(|batch| batch.last_offset < start)..]
 }
@@ -231,11 +232,11 @@ fn fixtures_hold_what_their_files_hold() {
     }
 }
 
-/// What Kafka's cleaner has left ours goes on with: the newest of each key stays, as it is.
+/// Checks that compacting a log from Kafka's cleaner keeps the newest record of each key unchanged.
 fn check_compaction(files: &Files, folder: &str) {
     let Opened { world, log, .. } = open(files, folder, true);
     log.replicated_up_to(log.durable_offset());
-    // The last segment is never touched: one more record, that rolls.
+    // The active segment is never compacted, so roll it with one more record.
     let tiny = LogConfig { segment_bytes: 300, ..world.config.clone() };
     log.set_config(tiny);
     world.append(&log, &cleaning::keyed(Default::default(), NOW_MS, &[(Some(b"other".to_vec()), None)]));
@@ -251,7 +252,7 @@ fn check_compaction(files: &Files, folder: &str) {
     assert_eq!(newest(world.committed(&log)), before, "{folder}");
     let mut keys = BTreeSet::new();
     for record in world.records(&log).into_iter().filter(|one| one.offset < end) {
-        assert!(keys.insert(record.key), "{folder}: twice, at {}", record.offset);
+        assert!(keys.insert(record.key), "{folder}: duplicate key at offset {}", record.offset);
     }
     check_it_stays(open_again(world, &log), folder);
 }
@@ -262,7 +263,8 @@ fn open_again(world: World, log: &Rc<Log>) -> Opened {
     Opened { world, log: Rc::clone(log), batches }
 }
 
-/// After an orderly stop the newest snapshot and the transaction index say what replaying would.
+/// Checks the recovered state against the newest snapshot and the transaction index, which are current after
+/// a clean shutdown.
 fn check_producers_and_transactions(files: &Files, folder: &str, opened: &Opened) {
     let in_folder = |end: &str| {
         let mut ours =
@@ -288,7 +290,7 @@ fn whole_directories_hold_what_kafka_says_they_hold() {
             fs::read(shared.join(format!("{kind}.tar.zst"))),
             fs::read_to_string(shared.join(format!("{kind}.txt"))),
         ) else {
-            eprintln!("no {kind} directory beside the checkout: left out");
+            eprintln!("skipped: no {kind} data directory next to the checkout");
             continue;
         };
         let files = unpack(&decompress(Codec::Zstd, &archive, 1 << 30).unwrap());
@@ -312,7 +314,8 @@ fn whole_directories_hold_what_kafka_says_they_hold() {
     }
 }
 
-/// Three records in one compressed message of magic 1, from offset 1000 on, and two of magic 0 behind them.
+/// Three records in one compressed message of magic 1, starting at offset 1000, followed by two messages of
+/// magic 0.
 const OLD: [&str; 2] = [
     "00000000000003ea00000070aa3dca9301010000018bcfe56805ffffffff0000005a1f8b08000000000000ff63608003a5e3a22f3519810cc6eef34f334022acd9a995ba0640067b59624e692a98090220454acba6087d85ab6685a93644a83684aa6602a9de6737a512ae9a19a6da08a1da08000fce893a8a000000",
     "00000000000003eb0000001ae4ffc8290000000000056b65792d300000000776616c75652d3000000000000003ec0000001a085db4d00000000000056b65792d310000000776616c75652d31",
@@ -334,7 +337,7 @@ fn messages_from_before_batches_are_served_as_they_lie_and_go_on_with_batches() 
     assert_eq!(appended.base_offset, 1005);
     let check = |log: &Rc<Log>| {
         let read = |from: i64, bytes_max: usize| world.read(log, from, bytes_max).unwrap();
-        // From the middle of what was compressed together, and one by one.
+        // Read from the middle of the compressed message, then the plain ones individually.
         assert_eq!(read(1001, 1).parts.concat(), compressed);
         assert_eq!((read(1001, 1).first_offset, read(1001, 1).next_offset), (1000, 1003));
         assert_eq!(read(1003, 1).parts.concat(), plain[..plain.len() / 2]);
@@ -352,7 +355,7 @@ fn messages_from_before_batches_are_served_as_they_lie_and_go_on_with_batches() 
         world.cache.keep_nothing();
         check(&world.open(known));
     }
-    // Another replica takes in the same, and may be cut back between them.
+    // A follower accepts the same messages and can be truncated between them.
     let follower = World::new(1);
     let copy = follower.open(None);
     let keep = Stamp { leader_epoch: -1, log_append_time: None, offsets: Offsets::Keep };
@@ -361,7 +364,7 @@ fn messages_from_before_batches_are_served_as_they_lie_and_go_on_with_batches() 
     }
     follower.executor.block_on(copy.truncate(1004)).unwrap();
     assert_eq!((copy.end_offset(), copy.size_bytes() as usize), (1004, compressed.len() + plain.len() / 2));
-    // Of each key the newest stays. What compaction writes is of today.
+    // Compaction keeps the newest record of each key, and writes the current format.
     let log = world.open(None);
     log.replicated_up_to(log.durable_offset());
     log.set_config(LogConfig { segment_bytes: 300, ..world.config.clone() });

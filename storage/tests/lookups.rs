@@ -1,5 +1,5 @@
-//! Offsets are found by time, aborted transactions by offset, before and after restarts of every kind.
-#![allow(clippy::unwrap_used, reason = "a test says what it expects by what it unwraps")]
+//! Timestamp lookups and aborted transaction lookups work before and after every kind of restart.
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a test failure")]
 
 #[path = "logs/world.rs"]
 mod world;
@@ -39,7 +39,7 @@ fn first_record_that_is_late_enough_is_found_in_every_codec() {
         let world =
             World::with(1, LogConfig { segment_bytes: 400, index_interval_bytes: 0, ..LogConfig::default() });
         let log = world.open(None);
-        // Times go back and forth, within batches and between them.
+        // Timestamps are out of order, both within and between batches.
         for times in [&[100, 90, 120][..], &[110], &[300, 200], &[250], &[300], &[10]] {
             world.append(&log, &at_times(codec, times));
         }
@@ -54,7 +54,7 @@ fn first_record_that_is_late_enough_is_found_in_every_codec() {
             assert_eq!(offset_at(&world, &log, timestamp), found, "{codec:?} {timestamp}");
         }
         assert_eq!(latest(&world, &log), Some((4, 300)));
-        // Below the log's start nothing is found.
+        // Records below the log start offset are not found.
         log.delete_before(5, NOW_MS).unwrap();
         assert_eq!(offset_at(&world, &log, 0), Some((5, 200)));
         assert_eq!(offset_at(&world, &log, 260), Some((7, 300)));
@@ -176,7 +176,7 @@ fn aborted_in(world: &World, log: &Rc<Log>, from: i64, before: i64) -> Vec<Abort
 
 #[test]
 fn aborted_transactions_survive_restarts_of_every_kind() {
-    // Small segments, so that transactions end in other ones than they began in; and a large one.
+    // Use small segments, so that transactions span segments, and then one large segment.
     for segment_bytes in [300, 1 << 20] {
         let config = LogConfig { segment_bytes, ..LogConfig::default() };
         let world = World::with(1, config);
@@ -233,7 +233,7 @@ fn aborted_transactions_survive_restarts_of_every_kind() {
     }
 }
 
-/// Recovery takes them from the batches behind the newest snapshot of producers.
+/// Recovery rebuilds them from the batches after the newest producer snapshot.
 #[test]
 fn aborted_transactions_survive_an_index_that_cannot_be_written() {
     for healed in [false, true] {

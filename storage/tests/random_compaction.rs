@@ -1,6 +1,7 @@
-//! Compaction against a model: keys, tombstones, transactions, sequences, codecs, crashes and faults in any order.
+//! Randomized compaction tests against a model, with keys, tombstones, transactions, sequence numbers,
+//! codecs, crashes and faults in any order.
 //!
-//! `MILLSTREAM_SEED=n cargo test -p storage --test random_compaction` runs one seed again.
+//! To rerun one seed: `MILLSTREAM_SEED=n cargo test -p storage --test random_compaction`.
 
 #[path = "compaction/cleaning.rs"]
 mod cleaning;
@@ -11,7 +12,7 @@ mod world;
 
 use run::Run;
 
-/// Split, so that the cores share the work.
+/// Runs a range of seeds. The seeds are split across tests so that they run in parallel.
 fn run_seeds(from: u64, to: u64) {
     if let Some(seed) = std::env::var("MILLSTREAM_SEED").ok().and_then(|seed| seed.parse::<u64>().ok()) {
         if (from..to).contains(&(seed % SEEDS)) {

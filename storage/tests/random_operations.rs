@@ -1,6 +1,6 @@
 //! Random operations against a list of batches as the model, with crashes, faults and reopening at any step.
 //!
-//! `MILLSTREAM_SEED=n cargo test -p storage --test random_operations` runs one seed again.
+//! To rerun one seed: `MILLSTREAM_SEED=n cargo test -p storage --test random_operations`.
 
 #[path = "random/model.rs"]
 mod model;
@@ -11,7 +11,7 @@ mod world;
 
 use run::Run;
 
-/// Split, so that the cores share the work.
+/// Runs a range of seeds. The seeds are split across tests so that they run in parallel.
 fn run_seeds(from: u64, to: u64) {
     if let Some(seed) = std::env::var("MILLSTREAM_SEED").ok().and_then(|seed| seed.parse::<u64>().ok()) {
         if (from..to).contains(&(seed % SEEDS)) {

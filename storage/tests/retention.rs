@@ -1,5 +1,6 @@
-//! What is beyond its limits leaves the log at once, its names soon and its room after the delay, and never comes back.
-#![allow(clippy::unwrap_used, reason = "a test says what it expects by what it unwraps")]
+//! Segments beyond the retention limits leave the log immediately, are renamed by maintenance, are unlinked
+//! after the delay, and never come back.
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a test failure")]
 
 #[path = "logs/world.rs"]
 mod world;
@@ -14,12 +15,12 @@ use world::{World, batch, of_producer};
 
 const DELAY_MS: i64 = 60_000;
 
-/// Three batches a segment.
+/// A configuration with three batches per segment.
 fn config() -> LogConfig {
     LogConfig { segment_bytes: 2500, file_delete_delay_ms: DELAY_MS, ..LogConfig::default() }
 }
 
-/// A batch every ten milliseconds.
+/// Builds a log whose batches are ten milliseconds apart.
 fn filled(world: &World, count: i64) -> Rc<Log> {
     let log = world.open(None);
     for at in 0..count {

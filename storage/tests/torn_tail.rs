@@ -1,5 +1,6 @@
-//! A torn end is cut at the last whole batch; damage below what was flushed is reported and never cut.
-#![allow(clippy::unwrap_used, reason = "a test says what it expects by what it unwraps")]
+//! A torn end is truncated at the last valid batch. Corruption of fsynced data is reported and never
+//! truncated.
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a test failure")]
 
 #[path = "logs/world.rs"]
 mod world;
@@ -15,7 +16,7 @@ use world::{World, batch, stamped};
 
 const LOG: &str = "topic-3/00000000000000000000.log";
 
-/// Consecutive batches as they lie in a segment.
+/// Builds consecutive batches as they are stored in a segment.
 fn content(sizes: &[usize]) -> Vec<Vec<u8>> {
     sizes.iter().enumerate().map(|(at, bytes)| stamped(&batch(1, *bytes, at as i64), at as i64)).collect()
 }
@@ -26,7 +27,7 @@ fn world_with(file: &[u8]) -> World {
     World::on(disk, 1, LogConfig::default())
 }
 
-/// Opens the file and says how many batches it holds; what follows them must never come back.
+/// Recovers the file and returns its number of batches. Checks that the data after them never comes back.
 fn recovered(file: &[u8], batches: &[Vec<u8>], known: Option<Entry>) -> Result<usize, Error> {
     let world = world_with(file);
     let log = world.try_open(known)?;
@@ -34,7 +35,7 @@ fn recovered(file: &[u8], batches: &[Vec<u8>], known: Option<Entry>) -> Result<u
     assert_eq!(world.read_all(&log, 1 << 20).unwrap(), batches[..count]);
     let kept: usize = batches[..count].iter().map(Vec::len).sum();
     assert_eq!(world.disk.contents(LOG).unwrap().len(), kept);
-    // The next batch goes right behind, and after another crash the log is the same.
+    // The next batch is appended directly after them, and the log is unchanged after another crash.
     let next = batch(1, 10, 0);
     world.append(&log, &next);
     let world = world.crashed(2);
@@ -91,7 +92,7 @@ fn byte_that_changed_in_a_written_batch_is_damage_even_at_the_end() {
     let batches = content(&[100, 3000, 20]);
     let whole = batches.concat();
     let begin = batches[0].len();
-    // Beyond the length, whose damage looks like a batch that was to be longer.
+    // Skip the length field, whose corruption can look like an incomplete longer batch.
     for position in (begin + 16..begin + batches[1].len()).step_by(97) {
         let mut file = whole.clone();
         file[position] ^= 4;
@@ -114,7 +115,7 @@ fn nothing_is_cut_below_the_recovery_point() {
     };
     assert_eq!((known.recovery.offset, known.recovery.position as usize), (4, file.len()));
     assert_eq!(recovered(&file, &batches, Some(known.clone())).unwrap(), 4);
-    // A sector in the middle is gone, or a byte is another one.
+    // Zero a sector in the middle, or change one byte.
     let (mut blank, mut changed) = (file.clone(), file.clone());
     blank[512..1024].fill(0);
     changed[file.len() - 30] ^= 1;
@@ -125,7 +126,7 @@ fn nothing_is_cut_below_the_recovery_point() {
             world.read_all(&log, 1 << 20)
         });
         assert!(matches!(outcome, Err(Error::Corrupt { .. })));
-        assert_eq!(&world.disk.contents(LOG).unwrap(), damaged, "it was not touched");
+        assert_eq!(&world.disk.contents(LOG).unwrap(), damaged, "the file must be unchanged");
     }
 }
 
@@ -136,7 +137,7 @@ fn log_that_ends_earlier_than_was_known_goes_on_from_its_end_and_says_what_is_mi
     let known = world_with(&file).open(None).checkpoint();
     let ends = |count: usize| batches[..count].iter().map(Vec::len).sum::<usize>();
     for (bytes, count) in [(0, 0), (ends(1), 1), (ends(2), 2), (ends(2) + 30, 2), (file.len() - 1, 3)] {
-        // With room that was made ahead of the content, too: up to where it was known to go, and further.
+        // Also with preallocated zeros, which extend to the catalogued end and beyond.
         for len in [bytes, bytes.next_multiple_of(4096) + 8192] {
             if len > bytes && ends(count) != bytes {
                 continue;
@@ -151,14 +152,14 @@ fn log_that_ends_earlier_than_was_known_goes_on_from_its_end_and_says_what_is_mi
             let cut = &cuts[0];
             assert_eq!((cut.first_offset, cut.last_offset, cut.reason), (count as i64, 3, Reason::Missing));
             assert_eq!(cut.position as usize, ends(count));
-            assert!(cut.bytes as usize <= bytes - ends(count), "zeros at the end do not count");
+            assert!(cut.bytes as usize <= bytes - ends(count), "trailing zeros are not counted");
             assert_eq!(world.read_all(&log, 1 << 20).unwrap(), batches[..count]);
             assert_eq!(world.append(&log, &batch(1, 10, 0)).base_offset, count as i64);
         }
     }
 }
 
-/// Batches of images or database pages: with zeros over more than a sector.
+/// Builds batches like images or database pages, with runs of zeros longer than a sector.
 fn with_zeros(count: usize, bytes: usize) -> Vec<Vec<u8>> {
     let one = |at: usize| {
         let mut value = vec![1; bytes];
@@ -172,7 +173,7 @@ fn with_zeros(count: usize, bytes: usize) -> Vec<Vec<u8>> {
 
 #[test]
 fn nothing_that_a_later_flight_proves_durable_is_cut() {
-    // The largest flight is 4 MiB long, whatever the size of a segment.
+    // At most 4 MiB are written between fsyncs, whatever the segment size.
     let batches = with_zeros(8, 1_000_000);
     let mut file = batches.concat();
     file[1_500_000] ^= 4;
@@ -192,7 +193,7 @@ fn what_is_cut_is_said_with_offsets_bytes_and_reason() {
         let log = world.open(None);
         assert_eq!(log.end_offset(), 3);
         let mut cuts = log.take_cuts();
-        assert_eq!((cuts.len(), log.take_cuts().len()), (1, 0), "it is said once");
+        assert_eq!((cuts.len(), log.take_cuts().len()), (1, 0), "a truncation is reported once");
         cuts.remove(0)
     };
     let mut changed = whole.clone();
@@ -214,7 +215,7 @@ fn batch_that_begins_at_the_end_of_a_sector_or_has_another_length_is_damage() {
         let mut batches = content(&[10, 900]);
         let bytes = batches[0].len();
         batches[0] = stamped(&batch(1, 10 + 512 - in_sector - bytes % 512, 0), 0);
-        // A longer value takes a longer length.
+        // A longer value may need a longer length varint.
         let begin = batches[0].len();
         let mut file = batches.concat();
         file[begin + 500] ^= 4;
@@ -241,7 +242,7 @@ fn batch_far_behind_a_gap_proves_that_the_gap_is_damage() {
         Err(Error::Corrupt { found, .. }) => assert!(found.contains("a later batch"), "{found}"),
         other => panic!("{:?}", other.map(|log| log.end_offset())),
     }
-    // Within one flight it may have been torn.
+    // Within one write's size limit, the gap may be a torn write.
     let near: Vec<u8> = file[..4_000_000].to_vec();
     let config = world.config.clone();
     let world = World { config, ..world_with(&near) };
@@ -264,7 +265,7 @@ fn only_the_last_segment_may_be_torn() {
     assert_eq!(open(&first, second).unwrap(), (3, 3));
     assert_eq!(open(&first, &second[..70]).unwrap(), (2, 2));
     let padded = [first.clone(), vec![0; 9000]].concat();
-    assert_eq!(open(&padded, second).unwrap(), (3, 3), "zeros ahead of the content were not yet cut");
+    assert_eq!(open(&padded, second).unwrap(), (3, 3), "preallocated zeros had not been trimmed yet");
     let torn = &first[..first.len() - 1];
     assert!(matches!(open(torn, second), Err(Error::Corrupt { .. })));
     let dirty = [first, vec![0; 100], vec![1]].concat();

@@ -1,5 +1,5 @@
-//! A log that is cut back is as if the records had never been, whatever happens then.
-#![allow(clippy::unwrap_used, reason = "a test says what it expects by what it unwraps")]
+//! A truncated log behaves as if the removed records had never existed, even after crashes.
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a test failure")]
 
 #[path = "logs/world.rs"]
 mod world;
@@ -14,7 +14,7 @@ fn small_segments() -> LogConfig {
     LogConfig { segment_bytes: 1000, index_interval_bytes: 100, ..LogConfig::default() }
 }
 
-/// Batches of two records each.
+/// Builds a log with batches of two records each.
 fn filled(world: &World, batches: usize) -> (Rc<Log>, Vec<Vec<u8>>) {
     let log = world.open(None);
     let mut all = Vec::new();
@@ -82,7 +82,7 @@ fn producer_goes_on_behind_the_last_batch_that_stayed() {
     assert_eq!(world.append(&log, &sent(6)).base_offset, 6);
 }
 
-/// As it comes from a leader.
+/// A batch as fetched from a leader.
 fn of_leader(base_offset: i64, epoch: i32) -> Vec<u8> {
     let mut batch = batch(1, 100, base_offset);
     protocol::records::batch::stamp(&mut batch, base_offset, epoch, None);
@@ -103,7 +103,7 @@ fn offsets_that_a_leader_compacted_are_missing_here_too_whatever_the_topic_is_no
     let world = world.crashed(1);
     assert_eq!(world.read_all(&world.open(None), 500).unwrap(), batches);
     let log = world.open(Some(log.checkpoint()));
-    // 7 + 12 * 12 stays, 7 + 13 * 13 goes, and there is nothing between them.
+    // Offset 7 + 12 * 12 is kept, 7 + 13 * 13 is removed, and there is no record in between.
     world.executor.block_on(log.truncate(160)).unwrap();
     assert_eq!(log.end_offset(), 152);
     assert_eq!(world.read_all(&log, 500).unwrap(), batches[..13]);
@@ -145,7 +145,7 @@ fn who_waits_for_what_goes_hears_it_and_who_waits_for_more_goes_on_waiting() {
 
 #[test]
 fn saved_start_survives_a_crash_until_the_log_is_cut_below_it() {
-    // Where the log is cut, and where it then starts.
+    // Pairs of truncation offset and resulting log start offset.
     for (cut, start) in [(40, 15), (20, 15), (15, 14), (4, 4)] {
         let world = World::with(cut as u64, LogConfig::default());
         let (log, _) = filled(&world, 20);
@@ -155,9 +155,9 @@ fn saved_start_survives_a_crash_until_the_log_is_cut_below_it() {
         world.executor.block_on(async move { saving.save_start().await });
         assert_eq!(log.saved_start_offset(), 15);
         world.executor.block_on(log.truncate(cut)).unwrap();
-        assert!(log.saved_start_offset() <= start, "cut at {cut}");
+        assert!(log.saved_start_offset() <= start, "truncated at {cut}");
         world.append(&log, &batch(30, 10, 0));
         let world = world.crashed(1);
-        assert_eq!(world.open(None).start_offset(), start, "cut at {cut}");
+        assert_eq!(world.open(None).start_offset(), start, "truncated at {cut}");
     }
 }

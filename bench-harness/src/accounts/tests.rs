@@ -48,7 +48,7 @@ fn numbers_are_a_set_whatever_the_order() {
     }
 }
 
-/// What was planted in one run, by slot.
+/// The faults injected into one slot.
 #[derive(Default)]
 struct Planted {
     lost: u64,
@@ -57,20 +57,20 @@ struct Planted {
     corrupted: u64,
 }
 
-/// Sends every stream's records through a log that damages some, and says what it did.
+/// Delivers every stream's records with some faults injected, and returns the counts of those faults.
 fn damaged(random: &mut Random, ledger: &mut Ledger, slot: u32, acknowledged: &mut Acknowledged) -> Planted {
     let mut planted = Planted::default();
-    // Everything that is to be delivered, one stream after the other.
+    // The records to deliver, stream after stream.
     let mut log: Vec<Option<Stamp>> = Vec::new();
     for producer in 0..3 {
         let count = 200 + random.below(300);
-        // Some were never acknowledged and may be missing for free.
+        // Unacknowledged records may be missing without counting as lost.
         let unacked = numbers((0..random.below(5)).map(|_| random.below(count)));
         let all = numbers(0..count);
         acknowledged.add(Stream { slot, producer }, &all.without(&unacked));
         let mut records: Vec<Option<Stamp>> =
             (0..count).map(|sequence| Some(stamp(slot, producer, sequence))).collect();
-        // Two distinct places apart for each kind, so that one damage does not hide another.
+        // Each kind of fault gets its own region, so that one fault does not hide another.
         let at = |random: &mut Random, tenth: u64| (count / 10 * tenth + random.below(count / 12)) as usize;
         let lose = at(random, 1);
         if !unacked.contains(lose as u64) {
@@ -82,7 +82,7 @@ fn damaged(random: &mut Random, ledger: &mut Ledger, slot: u32, acknowledged: &m
         records.swap(swap, swap + 1);
         planted.reordered += 1;
         if unacked.contains(corrupt as u64) {
-            // One that nobody waits for is only wrong, not missing: left alone here.
+            // An unacknowledged record would count as corrupt but not as missing, so it is left intact.
         } else {
             records[corrupt] = None;
             planted.corrupted += 1;
@@ -113,7 +113,7 @@ fn planted_damage_is_found_record_by_record_for_every_seed() {
             assert_eq!(ledger.deliver(SLOTS - 1, Some(&stamp(SLOTS - 1, 0, sequence))), Delivery::First);
         });
         let verdicts = judge(&acknowledged, &[ledger], &[]);
-        assert!(!verdicts.contains_key(&(SLOTS - 1)), "seed {seed}: a sound partition is not mentioned");
+        assert!(!verdicts.contains_key(&(SLOTS - 1)), "seed {seed}: a partition without faults must not be reported");
         for (slot, planted) in damage.iter().enumerate() {
             let found = &verdicts[&(slot as u32)];
             let pairs = [
@@ -142,7 +142,7 @@ fn a_record_is_lost_once_however_many_lack_it() {
     };
     let verdicts = judge(&acknowledged, &[reads(&[3, 4]), reads(&[4])], &[reads(&[9])]);
     assert_eq!(verdicts[&0].lost, 3);
-    assert_eq!(verdicts[&0].gone[0].1.to_string(), "9", "the others were merely not delivered");
+    assert_eq!(verdicts[&0].gone[0].1.to_string(), "9", "records 3 and 4 are still in the log; they were only not delivered");
     assert_eq!(judge(&acknowledged, &[reads(&[3, 4, 9])], &[])[&0].gone[0].1.to_string(), "3-4, 9");
     assert!(judge(&acknowledged, &[reads(&[])], &[reads(&[])]).is_empty());
     assert_eq!(judge(&acknowledged, &[], &[Ledger::new(RUN, 1)])[&0].lost, 10);

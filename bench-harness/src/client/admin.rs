@@ -1,4 +1,5 @@
-//! What is asked before and after the load: topics, leaders, offsets, producer ids. Tries again until a deadline.
+//! Blocking requests sent before and after the load: topics, leaders, offsets and producer IDs, with retries
+//! until a deadline.
 
 use std::collections::{BTreeMap, HashMap};
 use std::thread;
@@ -22,24 +23,25 @@ use super::error::ClientError;
 const KAFKA_PORT: u16 = 9092;
 const PAUSE: Duration = Duration::from_millis(50);
 const NEWEST: i16 = i16::MAX;
-/// What coordinators are asked for.
+/// The FindCoordinator key type for groups.
 const GROUPS: i8 = 0;
-/// From 6 on topics may be named by id alone, and are named in another field.
+/// From version 6 on, topics may be identified by ID alone, and their names move to another field.
 const DELETE_TOPICS_MAX: i16 = 5;
-/// Partitions in one CreateTopics request. Kafka refuses a request that makes over 10,000 metadata records.
+/// Maximum partitions per CreateTopics request. Kafka rejects a request that creates over 10,000 metadata
+/// records.
 pub(crate) const CREATE_PARTITIONS_MAX: u32 = 5_000;
 
 #[derive(Debug)]
 pub(crate) struct Admin {
     bootstrap: Vec<String>,
     timeout: Duration,
-    /// Addresses by node id, as the last metadata said.
+    /// Addresses by node ID, from the latest Metadata response.
     nodes: BTreeMap<i32, String>,
     controller: i32,
     connections: BTreeMap<String, Connection>,
 }
 
-/// Whom to ask.
+/// The broker to send a request to.
 #[derive(Clone, Copy, Debug)]
 enum To {
     Any,
@@ -47,7 +49,8 @@ enum To {
     Node(i32),
 }
 
-/// The topics of a run: all with as many partitions, counted through as slots.
+/// The topics of a run, all with the same partition count. A *slot* is a partition's index across all of
+/// these topics.
 #[derive(Clone, Debug)]
 pub(crate) struct TopicSet {
     pub(crate) names: Vec<String>,
@@ -77,7 +80,7 @@ impl TopicSet {
     }
 }
 
-/// Offsets of one slot.
+/// Which offset of a partition to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Bound {
     Earliest,
@@ -90,7 +93,7 @@ impl Admin {
         Self { bootstrap, timeout, nodes: BTreeMap::new(), controller: -1, connections: BTreeMap::new() }
     }
 
-    /// Tries until it works, cannot work, or the deadline is over.
+    /// Retries `attempt` until it succeeds, fails with a non-retriable error, or times out.
     pub(crate) fn retry<T>(
         &mut self,
         patience: Duration,
@@ -114,7 +117,7 @@ impl Admin {
         version_max: i16,
     ) -> Result<A, ClientError> {
         let address = self.reach(to)?;
-        let connection = self.connections.get_mut(&address).expect("reached a moment ago");
+        let connection = self.connections.get_mut(&address).expect("the connection was just opened");
         let answer = connection.ask(request, version_max);
         if answer.as_ref().is_err_and(ClientError::ends_the_connection) {
             self.connections.remove(&address);
@@ -122,7 +125,7 @@ impl Admin {
         answer
     }
 
-    /// The address of an open connection.
+    /// Opens a connection to the destination if there is none, and returns its address.
     fn reach(&mut self, to: To) -> Result<String, ClientError> {
         let node = match to {
             To::Any => None,
@@ -152,18 +155,18 @@ impl Admin {
         }
         Err(failed.unwrap_or_else(|| ClientError::Unreachable {
             address: format!("{to:?}"),
-            source: std::io::Error::other("the metadata names no such broker"),
+            source: std::io::Error::other("the broker is not in the cluster metadata"),
         }))
     }
 
-    /// Where a node listens and which versions it serves.
+    /// Returns a node's address and supported API versions.
     pub(crate) fn node(&mut self, node: i32) -> Result<(String, Served), ClientError> {
         let address = self.reach(To::Node(node))?;
         let served = self.connections[&address].served().clone();
         Ok((address, served))
     }
 
-    /// Forgets an address that answers no more.
+    /// Drops the connection to an unresponsive address.
     pub(crate) fn hang_up(&mut self, address: &str) {
         self.connections.remove(address);
     }
@@ -198,7 +201,8 @@ impl Admin {
             CreateTopicsRequest { topics, timeout_ms: self.timeout.as_millis() as i32, validate_only: false };
         let answer: CreateTopicsResponse = self.ask(To::Controller, &request, NEWEST)?;
         for topic in answer.topics {
-            // From an attempt before whose answer was lost: nobody else has a name of this run.
+            // Topic names are unique to this run, so an existing topic comes from an earlier attempt whose
+            // response was lost.
             if ErrorCode(topic.error_code) != ErrorCode::TOPIC_ALREADY_EXISTS {
                 let what = || format!("cannot create topic {}", topic.name);
                 ClientError::check(topic.error_code, topic.error_message, what)?;
@@ -246,7 +250,7 @@ impl Admin {
         Ok(answer)
     }
 
-    /// Who leads each slot; None where nobody does right now.
+    /// Returns the leader of each slot, or `None` for a partition without a leader.
     pub(crate) fn leaders(&mut self, topics: &TopicSet) -> Result<Vec<Option<i32>>, ClientError> {
         let answer = self.metadata(&topics.names)?;
         let places = topics.places();
@@ -264,7 +268,7 @@ impl Admin {
         Ok(leaders)
     }
 
-    /// Beside the topics' names.
+    /// Returns the topic IDs, in the order of `topics.names`.
     pub(crate) fn topic_ids(&mut self, topics: &TopicSet) -> Result<Vec<Uuid>, ClientError> {
         let answer = self.metadata(&topics.names)?;
         let places = topics.places();
@@ -277,7 +281,7 @@ impl Admin {
         Ok(ids)
     }
 
-    /// The nodes that coordinate these groups, in their order.
+    /// Returns the coordinator's node ID for each of `groups`, in order.
     pub(crate) fn coordinators(&mut self, groups: &[String]) -> Result<Vec<i32>, ClientError> {
         let request = FindCoordinatorRequest {
             key_type: GROUPS,
@@ -287,14 +291,14 @@ impl Admin {
         let answer: FindCoordinatorResponse = self.ask(To::Any, &request, NEWEST)?;
         let mut nodes = HashMap::new();
         for row in answer.coordinators {
-            let what = || format!("nobody coordinates group {}", row.key);
+            let what = || format!("no coordinator found for group {}", row.key);
             ClientError::check(row.error_code, row.error_message, what)?;
             self.nodes.insert(row.node_id, address_of(&row.host, row.port));
             nodes.insert(row.key, row.node_id);
         }
         let node_of = |group: &String| {
             nodes.get(group).copied().ok_or_else(|| ClientError::Refused {
-                what: format!("nobody coordinates group {group}"),
+                what: format!("no coordinator found for group {group}"),
                 code: ErrorCode::COORDINATOR_NOT_AVAILABLE,
                 message: None,
             })
@@ -317,7 +321,7 @@ impl Admin {
         })
     }
 
-    /// The bound of every slot.
+    /// Returns the earliest or latest offset of every slot.
     pub(crate) fn offsets(&mut self, topics: &TopicSet, bound: Bound) -> Result<Vec<i64>, ClientError> {
         let leaders = self.leaders(topics)?;
         let places: HashMap<&str, usize> = topics.places();
@@ -326,7 +330,7 @@ impl Admin {
         for (slot, leader) in leaders.into_iter().enumerate() {
             let nobody = ClientError::Refused {
                 what: format!(
-                    "nobody leads {} [{}]",
+                    "partition {} [{}] has no leader",
                     topics.name(slot as u32),
                     topics.partition(slot as u32)
                 ),
@@ -345,7 +349,7 @@ impl Admin {
             for topic in answer.topics {
                 let Some(&place) = places.get(topic.name.as_str()) else { continue };
                 for partition in topic.partitions {
-                    let what = || format!("no offsets of {} [{}]", topic.name, partition.partition_index);
+                    let what = || format!("failed to list offsets of {} [{}]", topic.name, partition.partition_index);
                     ClientError::check(partition.error_code, None, what)?;
                     if let Some(slot) = topics.slot(place, partition.partition_index) {
                         offsets[slot] = partition.offset;
@@ -356,7 +360,7 @@ impl Admin {
         Ok(offsets)
     }
 
-    /// An id and epoch for one idempotent producer.
+    /// Requests a producer ID and epoch for an idempotent producer.
     pub(crate) fn producer_id(&mut self) -> Result<(i64, i16), ClientError> {
         let request = InitProducerIdRequest {
             transactional_id: None,
@@ -364,7 +368,7 @@ impl Admin {
             ..Default::default()
         };
         let answer: InitProducerIdResponse = self.ask(To::Any, &request, NEWEST)?;
-        ClientError::check(answer.error_code, None, || "no producer id".to_owned())?;
+        ClientError::check(answer.error_code, None, || "failed to get a producer ID".to_owned())?;
         Ok((answer.producer_id, answer.producer_epoch))
     }
 }
@@ -377,24 +381,24 @@ fn questions(topics: &TopicSet, slots: &[usize], bound: Bound) -> Vec<ListOffset
     let mut asked: Vec<ListOffsetsTopic> = Vec::new();
     for slot in slots {
         let (name, partition_index) = (topics.name(*slot as u32), topics.partition(*slot as u32));
-        // Slots rise, so that those of a topic come together.
+        // Slots are in ascending order, so those of one topic are adjacent.
         if asked.last().is_none_or(|topic| topic.name != name) {
             asked.push(ListOffsetsTopic { name: name.to_owned(), partitions: Vec::new() });
         }
         let partition = ListOffsetsPartition { partition_index, timestamp, current_leader_epoch: -1 };
-        asked.last_mut().expect("pushed a moment ago").partitions.push(partition);
+        asked.last_mut().expect("a topic was just pushed").partitions.push(partition);
     }
     asked
 }
 
-/// `HOST:PORT`; Kafka's port if none is said.
+/// Returns `HOST:PORT`, adding Kafka's default port if there is none.
 fn with_port(address: &str) -> String {
     let address = address.trim();
     let after_host = address.rfind(']').map_or(address, |end| &address[end..]);
     if after_host.contains(':') { address.to_owned() } else { format!("{address}:{KAFKA_PORT}") }
 }
 
-/// As brokers advertise themselves.
+/// Formats an advertised host and port, with brackets around an IPv6 address.
 fn address_of(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }

@@ -1,4 +1,5 @@
-//! Records of one producer for one partition, written as they come, and sent as often as it takes.
+//! A record batch of one producer for one partition. Records are encoded as they arrive, and the batch is
+//! kept for retries.
 
 use protocol::primitives::Writer;
 use protocol::records::batch::{self, BatchHeader, HEADER_BYTES};
@@ -6,29 +7,29 @@ use protocol::records::compression::{self, Codec};
 
 use crate::payload::{Body, HEAD_BYTES, Stamp};
 
-/// What a record takes beside its key and value, at most: lengths and deltas.
+/// The maximum size of a record's lengths and deltas, in addition to its key and value.
 const RECORD_OVERHEAD_BYTES: usize = 36;
 
 #[derive(Debug)]
 pub(crate) struct Batch {
-    /// Room for the header, then records.
+    /// Space for the batch header, followed by the uncompressed records.
     records: Writer,
-    /// What is sent, where a codec made it of the records.
+    /// The compressed batch; empty without compression.
     packed: Vec<u8>,
-    /// Of each record.
+    /// The scheduled send time of each record.
     intended_ns: Vec<i64>,
     base_timestamp: i64,
     max_timestamp: i64,
-    /// In the payload, of the first record.
+    /// The sequence number in the first record's payload.
     pub(crate) first_sequence: u64,
-    /// Of keys and values.
+    /// Total size of keys and values.
     pub(crate) payload_bytes: u64,
-    /// When its first record was handed over.
+    /// When the first record was added.
     pub(crate) opened_ns: i64,
     is_sealed: bool,
 }
 
-/// Who sends a batch, for the broker.
+/// The producer ID, epoch and base sequence in a batch header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) producer_id: i64,
@@ -67,17 +68,17 @@ impl Batch {
         &self.intended_ns
     }
 
-    /// The number after the last record's.
+    /// One past the last record's sequence number.
     pub(crate) fn end_sequence(&self) -> u64 {
         self.first_sequence + self.count() as u64
     }
 
-    /// Before it is packed.
+    /// The size before compression.
     pub(crate) fn bytes_used(&self) -> usize {
         self.records.len()
     }
 
-    /// Whether one more record of this size stays within the limit. The first always does.
+    /// Whether another record of this size fits within `batch_bytes`. The first record always fits.
     pub(crate) fn has_room(&self, record_bytes: usize, batch_bytes: usize) -> bool {
         self.intended_ns.is_empty()
             || self.records.len() + record_bytes + RECORD_OVERHEAD_BYTES <= batch_bytes
@@ -86,14 +87,14 @@ impl Batch {
     #[inline]
     pub(crate) fn push(&mut self, stamp: &Stamp, key: Option<&[u8]>, body: Body<'_>, timestamp_ms: i64) {
         debug_assert_eq!(stamp.sequence, self.end_sequence());
-        // Wall clocks go back; a batch keeps to what it began with.
+        // The wall clock may go backwards; no timestamp may precede the batch's base timestamp.
         let timestamp = timestamp_ms.max(self.base_timestamp);
         self.max_timestamp = self.max_timestamp.max(timestamp);
         let timestamp_delta = timestamp - self.base_timestamp;
         let offset_delta = self.intended_ns.len() as i32;
         let value_bytes = HEAD_BYTES + body.bytes.len();
         let key_bytes = key.map_or(1, |key| varint_bytes(key.len() as i64) + key.len());
-        // Attributes and the count of headers are a byte each.
+        // The attributes and the header count are one byte each.
         let bytes = 2
             + varint_bytes(timestamp_delta)
             + varint_bytes(offset_delta.into())
@@ -115,7 +116,7 @@ impl Batch {
         self.intended_ns.push(stamp.intended_ns);
     }
 
-    /// Packs, signs and closes it.
+    /// Compresses the records and writes the header with its checksum. No records can be added afterwards.
     pub(crate) fn seal(&mut self, codec: Codec, identity: Identity) {
         debug_assert!(!self.is_sealed && self.count() > 0);
         let header = BatchHeader {
@@ -140,7 +141,7 @@ impl Batch {
         self.is_sealed = true;
     }
 
-    /// As it goes over the wire.
+    /// The encoded batch, as sent to the broker.
     pub(crate) fn wire(&self) -> &[u8] {
         debug_assert!(self.is_sealed);
         if self.packed.is_empty() { self.records.written() } else { &self.packed }
@@ -152,12 +153,12 @@ fn varint_bytes(value: i64) -> usize {
     (64 - (zigzag | 1).leading_zeros() as usize).div_ceil(7)
 }
 
-/// Batches that were sent and wait to be filled again, with the memory they have.
+/// Completed batches, kept to reuse their memory.
 #[derive(Debug, Default)]
 pub(crate) struct BatchPool {
     idle: Vec<Batch>,
     idle_bytes: usize,
-    /// Of all batches that are in use, as far as they are filled.
+    /// Bytes of records in all batches that are in use.
     pub(crate) used_bytes: usize,
 }
 

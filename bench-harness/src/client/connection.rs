@@ -1,4 +1,4 @@
-//! A connection that asks and waits, and on which versions are agreed.
+//! A blocking connection with API version negotiation.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -15,15 +15,15 @@ use protocol::primitives::Reader;
 use super::CLIENT_ID;
 use super::error::ClientError;
 
-/// What is believed of the length of an answer.
+/// The largest response length that is accepted.
 pub(crate) const ANSWER_BYTES_MAX: usize = 256 << 20;
 
-/// Which versions a broker serves: lowest and highest, by API.
+/// The lowest and highest version that a broker supports, by API key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Served(BTreeMap<i16, (i16, i16)>);
 
 impl Served {
-    /// The highest version that both sides know, `version_max` at most.
+    /// Returns the highest version that both sides support, up to `version_max`.
     pub(crate) fn version(&self, api: ApiKey, version_max: i16) -> Option<i16> {
         let (ours, theirs) = (api.versions(), self.0.get(&api.as_i16())?);
         let version = ours.1.min(theirs.1).min(version_max);
@@ -41,7 +41,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects and learns which versions the broker serves.
+    /// Connects and sends ApiVersions.
     pub(crate) fn open(address: &str, timeout: Duration) -> Result<Self, ClientError> {
         let stream = connect(address, timeout)
             .map_err(|source| ClientError::Unreachable { address: address.to_owned(), source })?;
@@ -55,7 +55,7 @@ impl Connection {
         &self.served
     }
 
-    /// For whoever goes on without waiting for each answer.
+    /// Returns the socket, for callers that pipeline their requests.
     pub(crate) fn into_stream(self) -> (TcpStream, Served) {
         (self.stream, self.served)
     }
@@ -67,7 +67,7 @@ impl Connection {
             ..ApiVersionsRequest::default()
         };
         let answer = self.exchange(ApiKey::ApiVersions, 3, &request)?;
-        // Kafka: a version that the broker does not know is answered in version 0 with an error.
+        // Kafka: a broker responds to an unsupported ApiVersions version with an error in version 0.
         let code = answer.get(..2).map(|code| i16::from_be_bytes([code[0], code[1]]));
         let answer: ApiVersionsResponse = if code == Some(ErrorCode::UNSUPPORTED_VERSION.0) {
             let answer = self.exchange(ApiKey::ApiVersions, 0, &ApiVersionsRequest::default())?;
@@ -75,7 +75,7 @@ impl Connection {
         } else {
             self.decode(ApiKey::ApiVersions, 3, &answer)?
         };
-        ClientError::check(answer.error_code, None, || format!("{} tells no versions", self.address))?;
+        ClientError::check(answer.error_code, None, || format!("ApiVersions request to {} failed", self.address))?;
         let rows = answer.api_keys.iter();
         self.served = Served(rows.map(|row| (row.api_key, (row.min_version, row.max_version))).collect());
         Ok(())
@@ -93,7 +93,7 @@ impl Connection {
         self.decode(api, version, &answer)
     }
 
-    /// The body of the answer.
+    /// Sends a request and returns the response body.
     fn exchange<Q: Message>(
         &mut self,
         api: ApiKey,
@@ -109,7 +109,7 @@ impl Connection {
         self.stream.read_exact(&mut prefix).map_err(|error| self.lost(error))?;
         let bytes =
             frame::frame_len(prefix, ANSWER_BYTES_MAX).map_err(|error| self.malformed(api, &error))?;
-        // Grows as bytes come: nothing is reserved for a length that may be a lie.
+        // The buffer grows as bytes arrive, because the length prefix is not trusted.
         let mut answer = Vec::new();
         (&mut self.stream).take(bytes as u64).read_to_end(&mut answer).map_err(|error| self.lost(error))?;
         if answer.len() < bytes {
@@ -119,7 +119,7 @@ impl Connection {
         let answered = frame::decode_response_head(&mut reader, api, version)
             .map_err(|error| self.malformed(api, &error))?;
         if answered != correlation_id {
-            return Err(self.malformed(api, &format!("it answers request {answered}, not {correlation_id}")));
+            return Err(self.malformed(api, &format!("its correlation ID is {answered}, expected {correlation_id}")));
         }
         let head_bytes = answer.len() - reader.remaining();
         answer.drain(..head_bytes);
@@ -145,9 +145,9 @@ impl Connection {
     }
 }
 
-/// A connection without delays of the kernel's own.
+/// Connects with `TCP_NODELAY` and with read and write timeouts.
 pub(crate) fn connect(address: &str, timeout: Duration) -> io::Result<TcpStream> {
-    let mut failed = io::Error::other("the name has no address");
+    let mut failed = io::Error::other("the host name resolves to no address");
     for candidate in address.to_socket_addrs()? {
         match TcpStream::connect_timeout(&candidate, timeout) {
             Ok(stream) => {

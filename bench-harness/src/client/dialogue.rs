@@ -1,4 +1,4 @@
-//! Questions and answers over a link that never waits: several under way, answered in the order they were asked.
+//! Pipelined group requests over a non-blocking connection. Responses arrive in request order.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -20,7 +20,7 @@ pub(crate) struct Dialogue<T> {
     correlation_id: i32,
 }
 
-/// One that is under way, with what whoever asked it wants to know again when the answer comes.
+/// A request in flight, with the caller's context, which is returned with the response.
 #[derive(Debug)]
 pub(crate) struct Question<T> {
     pub(crate) api: ApiKey,
@@ -34,11 +34,12 @@ impl<T> Dialogue<T> {
         Self { link, served, waiting: VecDeque::new(), correlation_id: 0 }
     }
 
-    /// An error of the kind `Unsupported` says that the broker serves no version of it.
+    /// Sends a request. Fails with `ErrorKind::Unsupported` if the broker supports no usable version of its
+    /// API.
     pub(crate) fn ask(&mut self, ask: &Ask, note: T) -> io::Result<()> {
         let api = ask.api();
         let unserved = || {
-            let why = format!("the broker serves no version of {api} that is known here");
+            let why = format!("the broker and this client have no version of {api} in common");
             io::Error::new(io::ErrorKind::Unsupported, why)
         };
         let version = ask.version(&self.served).ok_or_else(unserved)?;
@@ -49,7 +50,7 @@ impl<T> Dialogue<T> {
         self.link.send(&[IoSlice::new(&frame)])
     }
 
-    /// Takes what has come and gives what was left to send.
+    /// Writes buffered output and reads available input.
     pub(crate) fn exchange(&mut self) -> io::Result<()> {
         self.link.flush()?;
         self.link.fill()
@@ -63,17 +64,17 @@ impl<T> Dialogue<T> {
         self.link.has_output()
     }
 
-    /// The next question that was answered and the body of its answer, if all of it is there.
+    /// Returns the oldest request in flight and its response body, once that response is complete.
     pub(crate) fn answer(&mut self) -> io::Result<Option<(Question<T>, &[u8])>> {
         let Some(range) = self.link.next_frame()? else { return Ok(None) };
         let odd = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
-        let question = self.waiting.pop_front().ok_or_else(|| odd("it answers what was not asked".into()))?;
+        let question = self.waiting.pop_front().ok_or_else(|| odd("received a response with no request in flight".into()))?;
         let api = question.api;
         let mut r = Reader::new(self.link.bytes(range));
         let answered = frame::decode_response_head(&mut r, api, question.version);
-        let answered = answered.map_err(|error| odd(format!("no proper answer to {api}: {error}")))?;
+        let answered = answered.map_err(|error| odd(format!("malformed {api} response: {error}")))?;
         if answered != question.correlation_id {
-            return Err(odd(format!("no proper answer to {api}: it answers request {answered}")));
+            return Err(odd(format!("malformed {api} response: unexpected correlation ID {answered}")));
         }
         Ok(Some((question, r.rest())))
     }

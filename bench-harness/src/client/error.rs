@@ -1,4 +1,4 @@
-//! What can go wrong between the load and a broker.
+//! Errors between the load generator and a broker.
 
 use std::io;
 use std::time::Duration;
@@ -9,13 +9,13 @@ use protocol::error_code::ErrorCode;
 pub(crate) enum ClientError {
     #[error("cannot reach {address}: {source}")]
     Unreachable { address: String, source: io::Error },
-    #[error("the connection to {address} broke: {source}")]
+    #[error("lost the connection to {address}: {source}")]
     Lost { address: String, source: io::Error },
-    #[error("{address} did not answer within {} s", .timeout.as_secs_f64())]
+    #[error("{address} did not respond within {} s", .timeout.as_secs_f64())]
     Silent { address: String, timeout: Duration },
-    #[error("{address} does not serve {api} in any version known here")]
+    #[error("{address} and this client have no version of {api} in common")]
     Unserved { address: String, api: &'static str },
-    #[error("{address} sent no proper answer to {api}: {why}")]
+    #[error("{address} sent a malformed {api} response: {why}")]
     Malformed { address: String, api: &'static str, why: String },
     #[error("{what}: {code}{}", .message.as_deref().map(|message| format!(" ({message})")).unwrap_or_default())]
     Refused { what: String, code: ErrorCode, message: Option<String> },
@@ -33,7 +33,7 @@ impl ClientError {
         }
     }
 
-    /// Whether it may well work in a moment.
+    /// Whether the error is transient, so that a retry may succeed.
     pub(crate) fn is_retriable(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Lost { .. } | Self::Silent { .. } => true,

@@ -1,5 +1,5 @@
-//! Fetch over a link, in sessions: what did not change since the last request is not said again. Topics go by name, so
-//! versions end at 12.
+//! Encodes Fetch requests, using incremental fetch sessions (KIP-227). Topics are identified by name, so the
+//! highest version is 12.
 
 use std::io::{self, IoSlice};
 
@@ -18,11 +18,11 @@ const LEADER_EPOCH_FROM: i16 = 9;
 const RACKS_FROM: i16 = 11;
 const FLEXIBLE_FROM: i16 = 12;
 
-/// Kafka: epoch 0 asks for a new session, -1 for none.
+/// Kafka: session epoch 0 requests a new session, and -1 requests none.
 const EPOCH_NEW: i32 = 0;
 const EPOCH_NONE: i32 = -1;
 
-/// What the broker remembers of earlier requests.
+/// The ID and epoch of a fetch session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Session {
     id: i32,
@@ -30,17 +30,17 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// The next request names everything.
+    /// No session yet: the next request is a full fetch.
     pub(crate) const NEW: Self = Self { id: 0, epoch: EPOCH_NEW };
 
     pub(crate) fn is_full(self) -> bool {
         self.id == 0
     }
 
-    /// After an answer that came with this id.
+    /// Returns the session state after a response with session ID `id`.
     pub(crate) fn after(self, id: i32) -> Self {
         match id {
-            // Kafka: no session was granted, there are too many.
+            // Kafka: the broker created no session, because its session cache is full.
             0 => Self { id: 0, epoch: EPOCH_NONE },
             _ if self.epoch == i32::MAX => Self { id, epoch: 1 },
             _ if self.id == id => Self { id, epoch: self.epoch + 1 },
@@ -49,7 +49,7 @@ impl Session {
     }
 }
 
-/// How requests are written.
+/// The parameters of a Fetch request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Form {
     pub(crate) version: i16,
@@ -60,7 +60,7 @@ pub(crate) struct Form {
     pub(crate) partition_max_bytes: i32,
 }
 
-/// Sends one request for `slots`, which rise, from where `offsets` says.
+/// Sends one request for `slots`, which must be in ascending order. `offsets` is indexed by slot.
 pub(crate) fn send(
     link: &mut Link,
     scratch: &mut Writer,
@@ -139,7 +139,7 @@ fn compose(
     frame::end_frame(w, start, 0)
 }
 
-/// Which request a frame answers; the reader goes on with the answer itself.
+/// Decodes the response header and returns its correlation ID, leaving `r` at the response body.
 pub(crate) fn correlation(r: &mut Reader<'_>, version: i16) -> Result<i32, DecodeError> {
     frame::decode_response_head(r, ApiKey::Fetch, version)
 }

@@ -1,7 +1,9 @@
-//! A member of a group, without sockets and clocks: what it has to ask next, and what it makes of the answer.
+//! A consumer group member as a state machine without I/O or clocks: it produces requests and handles their
+//! responses.
 //!
-//! `classic` has JoinGroup, SyncGroup and Heartbeat, with partitions shared out by one of the members (`range`); `modern` has
-//! KIP-848's one heartbeat, with partitions shared out by the broker. A member has one question under way at most.
+//! `classic` implements JoinGroup, SyncGroup and Heartbeat, where the group leader assigns partitions
+//! (`range`). `modern` implements ConsumerGroupHeartbeat (KIP-848), where the broker assigns them. A member
+//! has at most one request in flight.
 
 use std::sync::Arc;
 
@@ -31,13 +33,13 @@ mod classic;
 mod modern;
 mod range;
 
-/// How groups are coordinated.
+/// The group protocol, as in Kafka's `group.protocol`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Protocol {
-    /// Members share out the partitions: JoinGroup, SyncGroup, Heartbeat
+    /// The group leader assigns partitions: JoinGroup, SyncGroup, Heartbeat
     Classic,
-    /// The broker does: KIP-848
+    /// The broker assigns partitions (KIP-848)
     Consumer,
 }
 
@@ -50,19 +52,19 @@ impl Protocol {
     }
 }
 
-/// What all members of a group have in common.
+/// The configuration that all members of a group share.
 #[derive(Clone, Debug)]
 pub(crate) struct Terms {
     pub(crate) group: String,
     pub(crate) protocol: Protocol,
     pub(crate) topics: TopicSet,
-    /// Beside `topics.names`.
+    /// In the order of `topics.names`.
     pub(crate) topic_ids: Vec<Uuid>,
-    /// Without a sign of life for so long a member of a classic group is out. Modern groups leave that to the broker.
+    /// Used by the classic protocol only. With the consumer protocol, the broker sets the session timeout.
     pub(crate) session_timeout_ms: i32,
 }
 
-/// Kafka's defaults for consumers. How often members of a modern group have to be heard of their broker says.
+/// Kafka's consumer defaults. With the consumer protocol, the broker sets the heartbeat interval.
 pub(crate) const SESSION_TIMEOUT_MS: i32 = 45_000;
 const HEARTBEAT_NS: i64 = 3_000 * NS_PER_MS;
 const REBALANCE_TIMEOUT_MS: i32 = 300_000;
@@ -81,26 +83,26 @@ enum Part {
     Modern(Modern),
 }
 
-/// What both protocols know of a member.
+/// The member state that both protocols share.
 #[derive(Debug)]
 struct Standing {
     id: String,
-    /// Or generation.
+    /// The member epoch, or the generation in the classic protocol.
     epoch: i32,
-    /// Rising.
+    /// The assigned slots, in ascending order.
     slots: Vec<u32>,
     is_settled: bool,
-    /// A question is under way.
+    /// A request is in flight.
     is_waiting: bool,
-    /// When there is something to ask; `i64::MAX` before it joins and after it has left.
+    /// When the next request is due; `i64::MAX` before joining and after leaving.
     due_ns: i64,
     heartbeat_ns: i64,
-    /// Heartbeats come this often at least, however rarely the broker wants to hear of it.
+    /// An upper bound on the heartbeat interval, whatever interval the broker sets.
     hurry_ns: i64,
     wants_to_leave: bool,
 }
 
-/// What a member asks.
+/// A request from a member to its coordinator.
 #[derive(Debug)]
 pub(crate) enum Ask {
     Join(JoinGroupRequest),
@@ -112,21 +114,21 @@ pub(crate) enum Ask {
     Find(OffsetFetchRequest),
 }
 
-/// What an answer came to.
+/// The effect of a response on the member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Heard {
     Fine,
-    /// It was given other partitions, or the same ones anew.
+    /// The member received an assignment, possibly an unchanged one.
     Assigned,
-    /// It has to join again, or ask again in a moment.
+    /// The member must rejoin, or retry shortly.
     Again(ErrorCode),
     Left,
-    /// It cannot go on.
+    /// A fatal error.
     Refused(ErrorCode),
 }
 
 impl Member {
-    /// It does nothing until it is told to join.
+    /// Creates a member that is idle until `join` is called.
     pub(crate) fn new(terms: Arc<Terms>) -> Self {
         let (part, id) = match terms.protocol {
             Protocol::Classic => (Part::Classic(Classic::default()), String::new()),
@@ -156,7 +158,7 @@ impl Member {
         self.standing.due_ns = now_ns;
     }
 
-    /// Until told otherwise it is heard of this often; None: as often as it has to.
+    /// Limits the heartbeat interval to `every_ns`. `None` removes the limit.
     pub(crate) fn hurry(&mut self, every_ns: Option<i64>, now_ns: i64) {
         let it = &mut self.standing;
         it.hurry_ns = every_ns.unwrap_or(i64::MAX);
@@ -165,24 +167,24 @@ impl Member {
         }
     }
 
-    /// The first heartbeat after this comes then: those of many members are spread in time.
+    /// Schedules the next heartbeat, so that the caller can stagger the heartbeats of many members.
     pub(crate) fn beat_at(&mut self, due_ns: i64) {
         if self.standing.is_settled {
             self.standing.due_ns = due_ns;
         }
     }
 
-    /// When it has something to ask; never while an answer is waited for.
+    /// When the next request is due; `i64::MAX` while a request is in flight.
     pub(crate) fn due_ns(&self) -> i64 {
         if self.standing.is_waiting { i64::MAX } else { self.standing.due_ns }
     }
 
-    /// It has its partitions, as far as it knows.
+    /// Whether the member has an assignment and knows of no rebalance.
     pub(crate) fn is_settled(&self) -> bool {
         self.standing.is_settled
     }
 
-    /// What it is to read. Rising.
+    /// The assigned slots, in ascending order.
     pub(crate) fn slots(&self) -> &[u32] {
         &self.standing.slots
     }
@@ -191,7 +193,7 @@ impl Member {
         self.standing.heartbeat_ns
     }
 
-    /// What is to be asked now, if anything.
+    /// Returns the request that is due now, if any.
     pub(crate) fn ask(&mut self, now_ns: i64) -> Option<Ask> {
         if now_ns < self.due_ns() {
             return None;
@@ -204,7 +206,7 @@ impl Member {
         })
     }
 
-    /// The answer to what was asked last.
+    /// Handles the response to the request in flight.
     pub(crate) fn hear(
         &mut self,
         api: ApiKey,
@@ -220,12 +222,13 @@ impl Member {
         }
     }
 
-    /// Its connection is gone, and with it the answer.
+    /// Forgets the request in flight after the connection was lost.
     pub(crate) fn hang_up(&mut self) {
         self.standing.is_waiting = false;
     }
 
-    /// A commit for `slots`, which rise, of the offsets that all slots have.
+    /// Builds an OffsetCommit request for `slots`, which must be in ascending order. `offsets` is indexed by
+    /// slot.
     pub(crate) fn commit(&self, slots: &[u32], offsets: &[i64]) -> Ask {
         let topics = &self.terms.topics;
         let partition = |slot: &u32| OffsetCommitRequestPartition {
@@ -248,7 +251,7 @@ impl Member {
         })
     }
 
-    /// Asks how far the group has read `slots`, which rise.
+    /// Builds an OffsetFetch request for `slots`, which must be in ascending order.
     pub(crate) fn find(&self, slots: &[u32]) -> Ask {
         let topics = &self.terms.topics;
         let by_topic = slots.chunk_by(|one, next| topics.name(*one) == topics.name(*next));
@@ -265,7 +268,8 @@ impl Member {
         Ask::Find(OffsetFetchRequest { groups: vec![group], ..Default::default() })
     }
 
-    /// Slots and committed offsets, -1 where there is none. What has an error is left out.
+    /// Decodes an OffsetFetch response into slots and committed offsets (-1 if none). Partitions with an
+    /// error are skipped.
     pub(crate) fn found(&self, version: i16, answer: &[u8]) -> Result<Vec<(u32, i64)>, DecodeError> {
         let topics = &self.terms.topics;
         let answer = OffsetFetchResponse::from_bytes(answer, version)?;
@@ -281,7 +285,7 @@ impl Member {
     }
 }
 
-/// The first error of an answer to a commit.
+/// Returns the first error code in an OffsetCommit response.
 pub(crate) fn committed(version: i16, answer: &[u8]) -> Result<ErrorCode, DecodeError> {
     let answer = OffsetCommitResponse::from_bytes(answer, version)?;
     let codes = answer.topics.iter().flat_map(|topic| &topic.partitions);
@@ -289,14 +293,14 @@ pub(crate) fn committed(version: i16, answer: &[u8]) -> Result<ErrorCode, Decode
 }
 
 impl Standing {
-    /// Out of the group, and on the way back.
+    /// Drops the assignment and rejoins the group.
     fn rejoin(&mut self, now_ns: i64) {
         self.slots.clear();
         self.is_settled = false;
         self.due_ns = now_ns;
     }
 
-    /// The next heartbeat after one that was due then.
+    /// Schedules the heartbeat that follows the one due at `due_ns`.
     fn beat_after(&mut self, due_ns: i64) {
         self.due_ns = due_ns.saturating_add(self.heartbeat_ns.min(self.hurry_ns));
     }
@@ -315,7 +319,8 @@ impl Standing {
     }
 }
 
-/// Of commits, and of asking for them: from 10 on topics go by id. Questions about groups in the plural begin with 8.
+/// The highest OffsetCommit and OffsetFetch version that identifies topics by name. OffsetFetch has a list of
+/// groups from version 8 on.
 const OFFSETS_MAX: i16 = 9;
 
 impl Ask {
@@ -331,7 +336,7 @@ impl Ask {
         }
     }
 
-    /// The highest version that both sides know.
+    /// Returns the highest version that both sides support.
     pub(crate) fn version(&self, served: &Served) -> Option<i16> {
         let version_max = match self {
             Self::Commit(_) | Self::Find(_) => OFFSETS_MAX,

@@ -1,4 +1,4 @@
-//! A connection that never waits: takes what the kernel takes, gives what has come, whole frames at a time.
+//! A non-blocking connection that buffers unsent output and returns complete frames.
 
 use std::io::{self, IoSlice, Write};
 use std::net::TcpStream;
@@ -11,16 +11,16 @@ use rustix::buffer::spare_capacity;
 use super::connection::ANSWER_BYTES_MAX;
 
 const READ_BYTES_MIN: usize = 16 << 10;
-/// A larger buffer is given back when it is empty.
+/// An empty buffer is shrunk to this capacity.
 const KEPT_BYTES: usize = 4 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Link {
     stream: TcpStream,
     input: Vec<u8>,
-    /// Up to here frames were taken.
+    /// The bytes of `input` that were already returned as frames.
     taken: usize,
-    /// What the kernel did not take yet.
+    /// Output that did not fit into the socket buffer yet.
     output: Vec<u8>,
     written: usize,
 }
@@ -31,7 +31,7 @@ impl Link {
         Ok(Self { stream, input: Vec::new(), taken: 0, output: Vec::new(), written: 0 })
     }
 
-    /// Sends all parts, as one; what the kernel does not take now is copied and goes with `flush`.
+    /// Sends `parts` in one vectored write. Bytes that the kernel does not accept are buffered for `flush`.
     pub(crate) fn send(&mut self, parts: &[IoSlice<'_>]) -> io::Result<()> {
         let mut sent = 0;
         if self.output.is_empty() {
@@ -68,7 +68,7 @@ impl Link {
         Ok(())
     }
 
-    /// Reads once what has come.
+    /// Reads available bytes with one system call.
     pub(crate) fn fill(&mut self) -> io::Result<()> {
         self.make_room();
         match rustix::io::read(&self.stream, spare_capacity(&mut self.input)) {
@@ -86,7 +86,8 @@ impl Link {
             self.input.drain(..self.taken);
         }
         self.taken = 0;
-        // The rest of a frame whose length is known, as far as it may be believed; `next_frame` says if it may not.
+        // Reserve space for the rest of a frame whose length is known. `next_frame` reports an invalid
+        // length.
         let expected = match self.input.first_chunk() {
             Some(prefix) => frame::frame_len(*prefix, ANSWER_BYTES_MAX).unwrap_or(0) + LENGTH_BYTES,
             None => 0,
@@ -95,7 +96,8 @@ impl Link {
         self.input.reserve(room);
     }
 
-    /// Where the next whole frame lies, without its length. To be asked until there is none.
+    /// Returns the range of the next complete frame, without its length prefix. Call it until it returns
+    /// `None`.
     pub(crate) fn next_frame(&mut self) -> io::Result<Option<Range<usize>>> {
         let Some(prefix) = self.input[self.taken..].first_chunk() else { return Ok(None) };
         let bytes = frame::frame_len(*prefix, ANSWER_BYTES_MAX)
@@ -142,7 +144,7 @@ mod tests {
         let parts: Vec<Vec<u8>> = (0..200u8).map(|at| vec![at; 100_000]).collect();
         let slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
         link.send(&slices).unwrap();
-        assert!(link.has_output(), "twenty megabytes do not fit into a socket");
+        assert!(link.has_output(), "20 MB cannot fit into a socket buffer");
         let reader = std::thread::spawn(move || {
             let mut all = Vec::new();
             peer.read_to_end(&mut all).unwrap();

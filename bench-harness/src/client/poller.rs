@@ -1,4 +1,4 @@
-//! Waits for sockets and for instants, to the microsecond.
+//! An epoll wrapper that waits for sockets or a deadline, with microsecond precision.
 
 use std::io;
 use std::num::NonZeroU64;
@@ -11,18 +11,18 @@ use rustix::time::Timespec;
 
 use crate::clock;
 
-/// Waiting for less costs more than looking again.
+/// For shorter waits, spinning is cheaper than sleeping.
 const SPIN_NS: i64 = 3_000;
 const EVENTS: usize = 256;
 
 pub(crate) struct Poller {
     epoll: OwnedFd,
     events: Vec<Event>,
-    /// Less is not waited for, but looked at again.
+    /// Waits shorter than this spin instead of sleeping.
     spin_ns: i64,
 }
 
-/// What became of one socket.
+/// The readiness of one socket.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Readiness {
     pub(crate) token: u64,
@@ -31,15 +31,15 @@ pub(crate) struct Readiness {
 }
 
 impl Poller {
-    /// For the calling thread, whose timers are made exact.
+    /// Creates a poller for the calling thread, and minimizes that thread's timer slack.
     pub(crate) fn new() -> io::Result<Self> {
-        // The kernel lets timers of a thread be 50 µs late by default, to wake less often.
+        // By default the kernel may delay a thread's timers by 50 µs to coalesce wakeups.
         rustix::thread::set_current_timer_slack(NonZeroU64::new(1))?;
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
         Ok(Self { epoll, events: Vec::with_capacity(EVENTS), spin_ns: SPIN_NS })
     }
 
-    /// One that never sleeps.
+    /// Creates a poller that never sleeps.
     pub(crate) fn spinning() -> io::Result<Self> {
         Ok(Self { spin_ns: i64::MAX, ..Self::new()? })
     }
@@ -48,19 +48,19 @@ impl Poller {
         Ok(epoll::add(&self.epoll, socket, EventData::new_u64(token), EventFlags::IN)?)
     }
 
-    /// Whether room to write is waited for as well.
+    /// Sets whether to wait for the socket to become writable too.
     pub(crate) fn watch_writes(&self, socket: impl AsFd, token: u64, watch: bool) -> io::Result<()> {
         let flags = if watch { EventFlags::IN | EventFlags::OUT } else { EventFlags::IN };
         Ok(epoll::modify(&self.epoll, socket, EventData::new_u64(token), flags)?)
     }
 
-    /// Waits until a socket is ready or the instant has come.
+    /// Waits until a socket is ready or `until_ns` is reached.
     pub(crate) fn wait(&mut self, until_ns: i64, ready: &mut Vec<Readiness>) -> io::Result<()> {
         const NOW: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
         ready.clear();
         let left_ns = until_ns.saturating_sub(clock::now_ns());
         if left_ns > self.spin_ns {
-            // epoll itself counts in milliseconds on older kernels; an epoll is a file that can be polled.
+            // `epoll_wait` has millisecond timeouts on older kernels, so poll the epoll descriptor instead.
             let mut files = [PollFd::new(&self.epoll, PollFlags::IN)];
             match poll(&mut files, Some(&clock::timespec(left_ns))) {
                 Ok(0) | Err(rustix::io::Errno::INTR) => return Ok(()),

@@ -1,4 +1,5 @@
-//! Produce over a link: one request of many batches, and what became of each. Topics go by name, so versions end at 12.
+//! Encodes Produce requests and decodes their responses. Topics are identified by name, so the highest
+//! version is 12.
 
 use std::io::{self, IoSlice};
 
@@ -16,14 +17,14 @@ pub(crate) const VERSION_MAX: i16 = 12;
 const LOG_START_OFFSET_FROM: i16 = 5;
 const RECORD_ERRORS_FROM: i16 = 8;
 
-/// A batch on its way to a slot.
+/// A batch and its destination partition.
 #[derive(Debug)]
 pub(crate) struct Parcel {
     pub(crate) slot: u32,
     pub(crate) batch: Batch,
 }
 
-/// How requests are written.
+/// The parameters of a Produce request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Form {
     pub(crate) version: i16,
@@ -31,7 +32,7 @@ pub(crate) struct Form {
     pub(crate) timeout_ms: i32,
 }
 
-/// Sends `parcels`, ordered by slot, as one request. `scratch` keeps its memory from call to call.
+/// Sends `batches`, which must be sorted by slot, as one request. `scratch` is a reusable buffer.
 pub(crate) fn send(
     link: &mut Link,
     scratch: &mut Writer,
@@ -55,7 +56,7 @@ pub(crate) fn send(
     link.send(&parts)
 }
 
-/// Everything but the batches, and where those belong.
+/// Encodes the request without the batches, and records in `splits` the position of each batch.
 fn compose(
     w: &mut Writer,
     form: Form,
@@ -104,7 +105,7 @@ fn compose(
     frame::end_frame(w, start, elsewhere)
 }
 
-/// What became of one batch.
+/// The result for one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Answer<'a> {
     pub(crate) topic: &'a [u8],
@@ -112,12 +113,12 @@ pub(crate) struct Answer<'a> {
     pub(crate) error: ErrorCode,
 }
 
-/// Which request a frame answers; the reader goes on with the answer itself.
+/// Decodes the response header and returns its correlation ID, leaving `r` at the response body.
 pub(crate) fn correlation(r: &mut Reader<'_>, version: i16) -> Result<i32, DecodeError> {
     frame::decode_response_head(r, ApiKey::Produce, version)
 }
 
-/// Hands over each answer of a response, without a copy.
+/// Calls `each` for every partition in a response, without copying.
 pub(crate) fn answers<'a>(
     r: &mut Reader<'a>,
     version: i16,

@@ -1,5 +1,5 @@
-//! Finds leaders and opens connections on a thread of its own, for those who may not wait: a broker that does not answer must
-//! not make anything late but its own answers.
+//! A background thread that looks up leaders and opens connections for threads that must not block, so that
+//! an unresponsive broker does not delay the send schedule.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -12,18 +12,18 @@ use super::admin::{Admin, Bound, TopicSet};
 use super::connection::{self, Served};
 use super::error::ClientError;
 
-/// A broker that takes longer than this to answer what is asked of it here is asked again.
+/// The timeout of a lookup or a connection attempt, after which the caller retries.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(crate) enum Errand {
     Leaders,
-    /// Opens a connection to a node; the ticket comes back with it.
+    /// Opens a connection to a node. The result carries the same ticket.
     Dial {
         ticket: u64,
         node: i32,
     },
-    /// Opens a connection to whoever coordinates a group.
+    /// Opens a connection to a group's coordinator.
     Coordinate {
         ticket: u64,
         group: String,
@@ -35,7 +35,7 @@ pub(crate) enum Errand {
 
 #[derive(Debug)]
 pub(crate) enum News {
-    /// By slot.
+    /// The leader of each slot.
     Leaders(Vec<Option<i32>>),
     Dialed {
         ticket: u64,
@@ -46,23 +46,23 @@ pub(crate) enum News {
         ticket: u64,
         bounds: Result<(Vec<i64>, Vec<i64>), ClientError>,
     },
-    /// Leaders cannot be learned right now.
+    /// The leader lookup failed.
     NoLeaders(ClientError),
 }
 
-/// A connection that is ready to be used.
+/// A newly opened connection and the broker's API versions.
 #[derive(Debug)]
 pub(crate) struct Call {
     pub(crate) stream: TcpStream,
     pub(crate) served: Served,
 }
 
-/// Where errands are given and news come from.
+/// The handle for submitting tasks to the connector thread and polling their results.
 #[derive(Debug)]
 pub(crate) struct Scout {
     errands: Sender<Errand>,
     news: Receiver<News>,
-    /// Errands without news.
+    /// The number of tasks whose result has not been polled yet.
     pub(crate) out: usize,
 }
 
@@ -71,13 +71,13 @@ impl Scout {
         let (errands, inbox) = channel();
         let (outbox, news) = channel();
         let bootstrap = bootstrap.to_owned();
-        // Ends with its errands: when the other end is dropped.
+        // The thread exits when the task sender is dropped.
         thread::spawn(move || run(Admin::new(&bootstrap, TIMEOUT), &topics, &inbox, &outbox));
         Self { errands, news, out: 0 }
     }
 
     pub(crate) fn ask(&mut self, errand: Errand) {
-        self.errands.send(errand).expect("the scout lives as long as its errands");
+        self.errands.send(errand).expect("the connector thread runs until its task sender is dropped");
         self.out += 1;
     }
 
@@ -92,7 +92,7 @@ impl Scout {
 }
 
 fn run(mut admin: Admin, topics: &TopicSet, inbox: &Receiver<Errand>, outbox: &Sender<News>) {
-    // Which versions a node serves is asked once, not on each of a thousand connections.
+    // Cache each node's API versions, instead of requesting them on each of thousands of connections.
     let mut nodes: BTreeMap<i32, (String, Served)> = BTreeMap::new();
     for errand in inbox {
         let news = match errand {

@@ -1,4 +1,4 @@
-//! Medians, spreads and ratios of runs of several targets.
+//! The comparison table: medians, ranges and ratios over the runs of several targets.
 
 use std::fmt::Write as _;
 
@@ -9,16 +9,16 @@ use crate::number;
 use crate::quantity::{QUANTITIES, Quantity};
 use crate::result::{Outcome, RunResult};
 
-/// Figures of all targets; ratios are to the first.
+/// The metrics of all targets. The first target is the baseline for ratios.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct Table {
     labels: Vec<String>,
-    /// Of each target.
+    /// One entry per target.
     runs: Vec<Runs>,
     rows: Vec<Row>,
 }
 
-/// How many runs of a target there are, and what became of their records.
+/// A target's run counts and record faults.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 struct Runs {
     all: usize,
@@ -34,16 +34,16 @@ struct Runs {
 struct Row {
     name: &'static str,
     unit: &'static str,
-    /// None: neither is.
+    /// `None` if neither direction is better.
     lower_is_better: Option<bool>,
-    /// Of each target. None if no counted run has it.
+    /// One entry per target; `None` if no counted run has this metric.
     figures: Vec<Option<Figure>>,
-    /// Of each target but the first.
+    /// One entry per target, except the baseline.
     ratios: Vec<Option<Ratio>>,
 }
 
 impl Table {
-    /// Results with the place of their target in `labels`.
+    /// Builds the table. Each result comes with its target's index in `labels`.
     pub(crate) fn of(labels: &[String], results: &[(usize, &RunResult)]) -> Self {
         let runs = (0..labels.len()).map(|target| Runs::of(target, results)).collect();
         let counted: Vec<(usize, &RunResult)> =
@@ -77,8 +77,8 @@ impl Table {
         self.accounts(&mut text);
         let _ = writeln!(
             text,
-            "\n\nMedian [least … greatest] of the counted runs. A ratio is noise where the two ranges meet, and has a ? \
-             with fewer than {ROUNDS_MIN} runs of each."
+            "\n\nMedian [min … max] of the counted runs. A ratio is marked as noise if the two ranges \
+             overlap, and with ? if a target has fewer than {ROUNDS_MIN} runs."
         );
         text
     }
@@ -104,7 +104,7 @@ impl Table {
     }
 }
 
-/// What is wrong is shown, but has no part in any median.
+/// Whether a run counts towards the medians. Other runs are only listed.
 fn is_counted(result: &RunResult) -> bool {
     result.outcome == Outcome::Valid && result.records.lost == 0 && result.records.corrupted == 0
 }

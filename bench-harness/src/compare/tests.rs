@@ -1,4 +1,4 @@
-//! Comparing, with a broker and a generator made of nothing.
+//! Tests of `compare` with a fake broker and a fake load generator.
 
 use super::*;
 use crate::load::Observer;
@@ -60,7 +60,7 @@ fn medians_and_ratios_are_of_what_is_valid_and_complete() {
     assert!(text.contains("| acknowledged | records/s | 100 | 100 | noise (1.00×) |"), "{text}");
     assert!(text.contains("| runs counted |  | 3 of 3 | 3 of 5 | |"), "{text}");
     assert!(text.contains("| lost | records, all runs | 0 | 7 | |"), "{text}");
-    // Nobody has measured these.
+    // Metrics that were not measured have no row.
     assert!(!text.contains("memory"), "{text}");
 }
 
@@ -114,7 +114,7 @@ fn a_target_that_is_run_in_stays_and_its_first_loads_do_not_count() {
     assert_eq!(is_kept, [true, true, true, true, false, true, false]);
     assert_ne!(pids[4], pids[6]);
     session.close();
-    assert!(!fs::exists(format!("/proc/{}", pids[0])).unwrap(), "it ends with the session");
+    assert!(!fs::exists(format!("/proc/{}", pids[0])).unwrap(), "the broker must exit when the session closes");
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn a_target_that_dies_leaves_what_there_is_marked_incomplete() {
             let pid =
                 i32::try_from(facts.pid.unwrap()).ok().and_then(rustix::process::Pid::from_raw).unwrap();
             rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
-            // It is dead before the load has an end.
+            // Ensure that the broker is dead before the load finishes.
             std::thread::sleep(std::time::Duration::from_millis(300));
         }
         Ok(result(1000.0))
@@ -138,7 +138,7 @@ fn a_target_that_dies_leaves_what_there_is_marked_incomplete() {
     let text = fs::read_to_string(output.join("1-b.json")).unwrap();
     let kept: RunResult = serde_json::from_str(&text).unwrap();
     let Outcome::Incomplete { why } = kept.outcome else { panic!("{text}") };
-    assert!(why.contains("b was ended by signal 9"), "{why}");
+    assert!(why.contains("b was killed by signal 9"), "{why}");
     assert!(comparison.markdown().contains("Not counted: round 1 of b"), "{}", comparison.markdown());
     assert!(comparison.markdown().contains("| runs counted |  | 1 of 1 | 0 of 1 |"));
     fs::remove_dir_all(output).unwrap();

@@ -9,7 +9,7 @@ fn levels(facts: &Facts, busy: &Busy, cores: &[usize]) -> Vec<(&'static str, Lev
     examine(facts, Some(busy), cores).iter().map(|it| (it.what, it.level)).collect()
 }
 
-/// Nothing to find fault with.
+/// The facts of a host that passes every check.
 fn good() -> Facts {
     let fixture = Fixture::new("good", SERVER);
     let mut facts = Facts::read(&fixture.0, Some(Path::new("/data here")));

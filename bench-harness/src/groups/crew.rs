@@ -1,7 +1,8 @@
-//! Many members of groups on one thread, several of them on each connection.
+//! Runs many group members on one thread, with several members per connection.
 //!
-//! Kafka answers a connection's requests one after the other. A heartbeat is answered at once, so that members of different
-//! groups may share a connection; JoinGroup waits for the others of its group, so that members of one group may not.
+//! Kafka processes a connection's requests one at a time. Members of different groups can share a connection,
+//! because heartbeats complete immediately. Members of the same group cannot, because JoinGroup blocks until
+//! the others have joined.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -28,11 +29,10 @@ pub(super) struct Crew {
     ready: Vec<Readiness>,
     lines: Vec<Line>,
     seats: Vec<Seat>,
-    /// When which seat has something to ask. What is overtaken by events stays in it and is passed over.
+    /// Due times and member indexes, earliest first. Stale entries stay in the heap and are skipped.
     agenda: BinaryHeap<Reverse<(i64, usize)>>,
-    /// Seats that were given partitions, until somebody asks.
+    /// Members that received an assignment since the last `take_assigned`.
     assigned: Vec<usize>,
-    /// What is counted goes here.
     pub(super) count: Count,
     now_ns: i64,
 }
@@ -40,38 +40,38 @@ pub(super) struct Crew {
 struct Seat {
     member: Member,
     line: usize,
-    /// It commits again and again.
+    /// Whether the member commits in a closed loop.
     commits: bool,
-    /// By slot; the same for all of them.
+    /// The offsets to commit, by slot. All are equal.
     offsets: Vec<i64>,
 }
 
 struct Line {
-    /// None after it was cut.
+    /// `None` after `disconnect`.
     dialogue: Option<Dialogue<Note>>,
     watches_writes: bool,
 }
 
-/// Whose question it is, and when it was due.
+/// The member that sent a request, and when the request was due.
 #[derive(Clone, Copy, Debug)]
 struct Note {
     seat: usize,
     due_ns: i64,
 }
 
-/// What happened, for as long as somebody counts.
+/// Counters and latencies of one measurement window.
 #[derive(Debug)]
 pub(super) struct Count {
     pub(super) heartbeats: u64,
     pub(super) commits: u64,
-    /// Partitions were given out, to a member at a time.
+    /// Assignments received, summed over all members.
     pub(super) assignments: u64,
-    /// Answers that ask for another try, by their error.
+    /// Responses that caused a retry, by error name.
     pub(super) again: BTreeMap<&'static str, u64>,
-    /// Of heartbeats, from when they were due; of commits, from when they were sent.
+    /// Heartbeat latency counts from the due time, commit latency from the send time.
     pub(super) heartbeat: Histogram,
     pub(super) commit: Histogram,
-    /// From when a heartbeat was due to when it was sent.
+    /// The delay from a heartbeat's due time until it was sent.
     pub(super) lag: Histogram,
 }
 
@@ -104,8 +104,9 @@ impl Crew {
         })
     }
 
-    /// Opens a connection; returns its place. One after the other, each with its first answer: whoever connects faster than a
-    /// broker accepts (Kafka's `socket.listen.backlog.size` is 50) has its next connection held back by the kernel for a second.
+    /// Opens a connection and returns its index. Waiting for the first response paces the connects:
+    /// overflowing the broker's accept queue (Kafka's `socket.listen.backlog.size` is 50) would delay the
+    /// next connection by a second.
     pub(super) fn connect(&mut self, address: &str) -> Result<usize, ClientError> {
         let (stream, served) = Connection::open(address, CONNECT_TIMEOUT)?.into_stream();
         let lost = |source| ClientError::Lost { address: address.to_owned(), source };
@@ -123,7 +124,7 @@ impl Crew {
         self.seats.len()
     }
 
-    /// Gives a member its place on a connection; returns its seat.
+    /// Adds a member that uses connection `conn`, and returns the member's index.
     pub(super) fn seat(&mut self, member: Member, line: usize) -> usize {
         self.seats.push(Seat { member, line, commits: false, offsets: Vec::new() });
         self.seats.len() - 1
@@ -133,13 +134,13 @@ impl Crew {
         &self.seats[seat].member
     }
 
-    /// Tells a member something, and takes note of when it wants to ask.
+    /// Applies `action` to a member and schedules its next request.
     pub(super) fn tell(&mut self, seat: usize, what: impl FnOnce(&mut Member, i64)) {
         what(&mut self.seats[seat].member, clock::now_ns());
         self.note(seat);
     }
 
-    /// From now on it commits, each time the last one was answered.
+    /// Starts a member's commit loop, in which each response triggers the next commit.
     pub(super) fn commit(&mut self, seat: usize, slots: u32) -> Result<(), String> {
         self.seats[seat].commits = true;
         self.seats[seat].offsets = vec![0; slots as usize];
@@ -150,7 +151,7 @@ impl Crew {
         self.seats.iter_mut().for_each(|seat| seat.commits = false);
     }
 
-    /// Hangs up on whoever sits on this connection.
+    /// Closes a member's connection, which disconnects all members that share it.
     pub(super) fn cut(&mut self, seat: usize) {
         let line = self.seats[seat].line;
         self.lines[line].dialogue = None;
@@ -159,12 +160,12 @@ impl Crew {
         }
     }
 
-    /// The seats that were given partitions since this was asked last.
+    /// Returns the members that received an assignment since the last call.
     pub(super) fn take_assigned(&mut self) -> Vec<usize> {
         std::mem::take(&mut self.assigned)
     }
 
-    /// Asks what is due, then waits until something happens or the time has come.
+    /// Sends the requests that are due, then waits for socket events or `until_ns` and handles the events.
     pub(super) fn turn(&mut self, until_ns: i64) -> Result<(), String> {
         self.now_ns = clock::now_ns();
         while let Some(Reverse((due_ns, seat))) = self.agenda.peek().copied()
@@ -176,7 +177,7 @@ impl Crew {
         let next_ns = self.agenda.peek().map_or(i64::MAX, |next| next.0.0);
         let mut ready = std::mem::take(&mut self.ready);
         let waited = self.poller.wait(until_ns.min(next_ns), &mut ready);
-        waited.map_err(|error| format!("the generator cannot wait for its sockets: {error}"))?;
+        waited.map_err(|error| format!("the load generator failed to poll its sockets: {error}"))?;
         self.now_ns = clock::now_ns();
         for readiness in &ready {
             let line = readiness.token as usize;
@@ -250,7 +251,7 @@ impl Crew {
             match api {
                 ApiKey::OffsetCommit if self.seats[seat].commits => self.send_commit(seat)?,
                 ApiKey::OffsetCommit => {}
-                // Most answers to members that join lead to the next question.
+                // While a member is joining, most responses make the next request due immediately.
                 _ => self.ask(seat)?,
             }
             self.note(seat);
@@ -258,12 +259,12 @@ impl Crew {
         self.watch_writes(at)
     }
 
-    /// Takes in the next answer, if all of it is there; returns what was asked, and by whom.
+    /// Handles the next complete response, if any. Returns its API key and the member's index.
     fn absorb_next(&mut self, at: usize) -> Result<Option<(ApiKey, usize)>, String> {
         let Some(dialogue) = &mut self.lines[at].dialogue else { return Ok(None) };
         let Some((question, answer)) = dialogue.answer().map_err(broke)? else { return Ok(None) };
         let Question { api, version, note: Note { seat, due_ns }, .. } = question;
-        let odd = |error: DecodeError| format!("no proper answer to {api}: {error}");
+        let odd = |error: DecodeError| format!("malformed {api} response: {error}");
         let now_ns = clock::now_ns();
         if api == ApiKey::OffsetCommit {
             let code = group::committed(version, answer).map_err(odd)?;
@@ -286,7 +287,7 @@ impl Crew {
                 self.assigned.push(seat);
             }
             Heard::Again(code) => self.count.again(code),
-            Heard::Refused(code) => return Err(format!("{api} was refused: {code}")),
+            Heard::Refused(code) => return Err(format!("{api} failed: {code}")),
         }
         Ok(Some((api, seat)))
     }
@@ -301,6 +302,6 @@ impl Count {
 fn broke(error: io::Error) -> String {
     match error.kind() {
         io::ErrorKind::Unsupported => error.to_string(),
-        _ => format!("a connection to the broker broke: {error}"),
+        _ => format!("lost a connection to the broker: {error}"),
     }
 }

@@ -1,4 +1,4 @@
-//! What a load of groups found, as its file has it, and the figures that every table of it shows.
+//! The result file of the `groups` command, and the metrics that its tables show.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::machine::Busy;
 use crate::number;
 use crate::result::{Percentiles, TargetFacts};
 
-/// What was asked, and what came of it.
+/// The parameters and results of one `groups` run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Findings {
     /// The broker under load.
@@ -18,22 +18,22 @@ pub(crate) struct Findings {
     pub(crate) load: Kind,
     pub(crate) protocol: Protocol,
     pub(crate) groups: u32,
-    /// Of each group.
+    /// Members per group.
     pub(crate) members: u32,
     pub(crate) partitions: u32,
     pub(crate) connections: usize,
-    /// Of `rebalance`.
+    /// Set for `rebalance` only.
     #[serde(default)]
     pub(crate) leavers: Option<Leavers>,
-    /// Why not everything asked for was measured; None if it was.
+    /// Why the run ended early; `None` if it completed.
     pub(crate) why_incomplete: Option<String>,
-    /// Until all groups had formed.
+    /// The time until all groups had formed.
     pub(crate) forming_s: f64,
-    /// Measured.
+    /// The length of the measurement window.
     pub(crate) seconds: f64,
     pub(crate) heartbeats: Option<Rate>,
     pub(crate) commits: Option<Rate>,
-    /// Answers in the measured time that asked for another try, by their error.
+    /// Responses in the measurement window that caused a retry, by error name.
     pub(crate) again: BTreeMap<String, u64>,
     pub(crate) rounds: Vec<Round>,
     pub(crate) generator: Own,
@@ -49,26 +49,27 @@ pub(crate) enum Kind {
     Rebalance,
 }
 
-/// Who goes at once and comes back.
+/// The members that leave at once and later rejoin.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Leavers {
     pub(crate) count: u32,
-    /// They hang up instead of leaving.
+    /// Whether the members disconnect without leaving the group.
     pub(crate) crash: bool,
     pub(crate) session_timeout_s: f64,
 }
 
-/// What came again and again.
+/// The throughput and latency of a repeated request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Rate {
     pub(crate) count: u64,
     pub(crate) per_s: f64,
     pub(crate) latency: Percentiles,
-    /// How late the generator itself was.
+    /// How far the load generator lagged behind its schedule.
     pub(crate) lag: Option<Percentiles>,
 }
 
-/// A group's changes, from when the first member did something to when all had their partitions.
+/// The rebalance times of one round, each from the first member's action until all members had their
+/// partitions.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Round {
     pub(crate) formed_ms: f64,
@@ -82,13 +83,13 @@ pub(crate) struct Own {
     pub(crate) system_s: f64,
 }
 
-/// One figure of a load.
+/// One metric of a `groups` run.
 pub(crate) struct Quantity {
     pub(crate) name: &'static str,
     pub(crate) unit: &'static str,
-    /// As a column of a CSV file: the unit is in the name.
+    /// The CSV column name, which includes the unit.
     pub(crate) column: &'static str,
-    /// One for each round, or one, or none.
+    /// Extracts the values: one per round, a single one, or none.
     pub(crate) of: fn(&Findings) -> Vec<f64>,
 }
 
@@ -101,16 +102,16 @@ const fn quantity(
     Quantity { name, unit, column, of }
 }
 
-/// In the order of the tables.
+/// All metrics, in table order.
 pub(crate) const QUANTITIES: &[Quantity] = &[
-    quantity("all groups formed, members in a hurry", "s", "forming_s", |it| {
+    quantity("all groups formed, with fast heartbeats", "s", "forming_s", |it| {
         one(Some(it.forming_s).filter(|s| it.load != Kind::Rebalance && *s > 0.0))
     }),
     quantity("heartbeats", "1/s", "heartbeats_per_s", |it| rate(&it.heartbeats, |it| it.per_s)),
     quantity("heartbeats, p50", "ms", "heartbeat_p50_ms", |it| ms(&it.heartbeats, |it| it.p50_us)),
     quantity("heartbeats, p99", "ms", "heartbeat_p99_ms", |it| ms(&it.heartbeats, |it| it.p99_us)),
     quantity("heartbeats, max", "ms", "heartbeat_max_ms", |it| ms(&it.heartbeats, |it| it.max_us)),
-    quantity("heartbeats, the generator's own lag, p99", "ms", "generator_lag_p99_ms", |it| {
+    quantity("heartbeats, load generator lag, p99", "ms", "generator_lag_p99_ms", |it| {
         one(it.lag_p99_us().map(|us| us / 1e3))
     }),
     quantity("commits", "1/s", "commits_per_s", |it| rate(&it.commits, |it| it.per_s)),
@@ -118,10 +119,10 @@ pub(crate) const QUANTITIES: &[Quantity] = &[
     quantity("commits, p99", "ms", "commit_p99_ms", |it| ms(&it.commits, |it| it.p99_us)),
     quantity("commits, max", "ms", "commit_max_ms", |it| ms(&it.commits, |it| it.max_us)),
     quantity("formed", "ms", "formed_ms", |it| it.times(|round| round.formed_ms)),
-    quantity("formed again without those who went", "ms", "formed_without_ms", |it| {
+    quantity("rebalanced after members left", "ms", "formed_without_ms", |it| {
         it.times(|round| round.without_ms)
     }),
-    quantity("formed again with them back", "ms", "formed_again_ms", |it| it.times(|round| round.again_ms)),
+    quantity("rebalanced after members rejoined", "ms", "formed_again_ms", |it| it.times(|round| round.again_ms)),
     quantity("broker CPU", "µs/heartbeat", "cpu_us_per_heartbeat", |it| it.cpu_us_each(Kind::Steady)),
     quantity("broker CPU", "µs/commit", "cpu_us_per_commit", |it| it.cpu_us_each(Kind::Commits)),
     quantity("broker CPU", "% of one", "broker_cpu_percent", |it| {
@@ -136,7 +137,7 @@ pub(crate) const QUANTITIES: &[Quantity] = &[
         one(broker.and_then(Usage::growth).map(|bytes| bytes / KIB / members))
     }),
     quantity("generator CPU", "% of one", "generator_cpu_percent", |it| {
-        // Of what changes groups it is not counted.
+        // `rebalance` does not measure the load generator's CPU time.
         one(it.percent(it.generator.user_s + it.generator.system_s).filter(|share| *share > 0.0))
     }),
     quantity("all CPUs busy", "%", "all_cpus_busy_percent", |it| one(it.all_cpus.map(|it| it.busy * 100.0))),
@@ -171,7 +172,7 @@ impl Kind {
 }
 
 impl Findings {
-    /// The load in a few words.
+    /// Describes the load in one line.
     pub(crate) fn asked(&self) -> String {
         let protocol = self.protocol.name();
         let connections = u32::try_from(self.connections).unwrap_or(u32::MAX);
@@ -183,13 +184,13 @@ impl Findings {
             number::of(connections, "connection")
         );
         if let Some(Leavers { count, crash, session_timeout_s }) = self.leavers {
-            let how = if crash { "hang up" } else { "leave" };
+            let how = if crash { "disconnect" } else { "leave" };
             asked += &format!("; {count} of them {how} at once, sessions of {session_timeout_s} s");
         }
         asked
     }
 
-    /// Whether another broker had to do the same.
+    /// Whether `other` ran the same load, so that the results are comparable.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         let work = |it: &Self| {
             let shape = (it.groups, it.members, it.partitions, it.connections);
@@ -211,7 +212,7 @@ impl Findings {
         one(broker.map(|broker| broker.cost.cpu_us_per_record))
     }
 
-    /// Of one CPU, over the measured time.
+    /// Converts CPU time to a percentage of one CPU over the measurement window.
     fn percent(&self, cpu_s: f64) -> Option<f64> {
         (self.seconds > 0.0).then(|| cpu_s / self.seconds * 100.0)
     }

@@ -1,4 +1,4 @@
-//! Which members there are, in which groups, and whether those have formed.
+//! Creates groups and their members, drives them through rebalances, and detects when a group has formed.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,11 +19,11 @@ use crate::stop;
 pub(super) struct Roster {
     pub(super) crew: Crew,
     admin: Admin,
-    /// Of all groups but for the name.
+    /// The configuration of all groups, without the group ID.
     terms: Terms,
     run: u32,
     groups: Vec<Group>,
-    /// Groups that share connections, and so form one after the other.
+    /// Ranges of groups that share connections and therefore form one after another.
     sets: Vec<Range<usize>>,
 }
 
@@ -32,17 +32,17 @@ struct Group {
     has_formed: bool,
 }
 
-/// Files beside connections.
+/// File descriptors needed in addition to the connections.
 const FILES_BESIDE: u64 = 256;
-/// How many groups are asked for at once.
+/// Groups per FindCoordinator request.
 const ASKED: usize = 1_000;
-/// Of a broker that answers and is not ready for more yet.
+/// How long to retry topic creation on a broker that is not ready yet.
 const FIRST_PATIENCE: Duration = Duration::from_secs(5);
-/// For members to say good-bye.
+/// How long to wait for members to leave at shutdown.
 const LEAVE_NS: i64 = 10 * NS_PER_S;
 
 impl Roster {
-    /// Makes a topic for groups to read.
+    /// Creates the topic that the groups subscribe to.
     pub(super) fn open(
         bootstrap: &str,
         protocol: Protocol,
@@ -63,7 +63,7 @@ impl Roster {
         Ok(Self { crew, admin, terms, run: run as u32, groups: Vec::new(), sets: Vec::new() })
     }
 
-    /// Takes on members of so many groups, in so many sets. None of them joins yet.
+    /// Creates and connects the members of `groups` groups, split into `sets` sets. They do not join yet.
     pub(super) fn engage(&mut self, groups: u32, members: u32, sets: u32) -> Result<(), String> {
         let names: Vec<String> = (0..groups)
             .map(|at| format!("bench-{:08x}-{}", self.run, self.groups.len() + at as usize))
@@ -100,7 +100,7 @@ impl Roster {
         Ok(first..self.crew.lines())
     }
 
-    /// A group with a member on each of these connections.
+    /// Adds a group with one member on each of the connections.
     fn seat(&mut self, name: &str, lines: Range<usize>) {
         let terms = Arc::new(Terms { group: name.to_owned(), ..self.terms.clone() });
         let first = self.crew.seats();
@@ -110,7 +110,7 @@ impl Roster {
         self.groups.push(Group { seats: first..self.crew.seats(), has_formed: false });
     }
 
-    /// Until every group has formed; within a set one after the other.
+    /// Forms all groups. Sets run concurrently; the groups of one set form one after another.
     pub(super) fn form_all(&mut self) -> Result<(), String> {
         let sets = self.sets.clone();
         let mut under_way: Vec<usize> = sets.iter().map(|set| set.start).collect();
@@ -151,7 +151,7 @@ impl Roster {
         }
     }
 
-    /// Heartbeats of all members come at equal distances, as those of consumers that know nothing of each other do on average.
+    /// Staggers heartbeats evenly, as those of independent consumers are on average.
     pub(super) fn spread_heartbeats(&mut self) {
         let (seats, from_ns) = (self.crew.seats(), clock::now_ns());
         for seat in 0..seats {
@@ -161,7 +161,7 @@ impl Roster {
         }
     }
 
-    /// Lets members do what they do, for so long or until the program is told to stop.
+    /// Runs the members for `duration_ns`, or until a stop is requested.
     pub(super) fn go_on(&mut self, lasts_ns: i64) -> Result<(), String> {
         let until_ns = clock::now_ns() + lasts_ns;
         while clock::now_ns() < until_ns && !stop::was_told() {
@@ -170,10 +170,10 @@ impl Roster {
         Ok(())
     }
 
-    /// A new group forms, loses members and gets them back.
+    /// Runs one round: a new group forms, loses members and gets them back.
     pub(super) fn change(&mut self, members: u32, lose: u32, crash: bool) -> Result<Round, String> {
         self.engage(1, members, 1)?;
-        let seats = self.groups.last().expect("engaged a moment ago").seats.clone();
+        let seats = self.groups.last().expect("a group was just added").seats.clone();
         let (stay, go) = (seats.start + lose as usize..seats.end, seats.start..seats.start + lose as usize);
         let began_ns = clock::now_ns();
         seats.clone().for_each(|seat| self.crew.tell(seat, Member::join));
@@ -202,7 +202,7 @@ impl Roster {
         Ok(Round { formed_ms, without_ms, again_ms })
     }
 
-    /// Others for those who are gone, on connections of their own.
+    /// Creates replacements for crashed members, on new connections.
     fn replace(&mut self, gone: Range<usize>) -> Result<Range<usize>, String> {
         let name = format!("bench-{:08x}-{}", self.run, self.groups.len() - 1);
         let node =
@@ -214,7 +214,7 @@ impl Roster {
         Ok(first..self.crew.seats())
     }
 
-    /// A while in which nobody comes or goes, with heartbeats spread over time.
+    /// Runs the group unchanged for one heartbeat interval, with staggered heartbeats.
     fn rest(&mut self, seats: Range<usize>) -> Result<(), String> {
         let (from_ns, count) = (clock::now_ns(), seats.len());
         let mut longest_ns = 0;
@@ -231,7 +231,7 @@ impl Roster {
         self.until_all_formed(&[seats], began_ns)
     }
 
-    /// Milliseconds since it began.
+    /// Runs until the members have formed a group. Returns the milliseconds since `started_ns`.
     fn until_all_formed(&mut self, seats: &[Range<usize>], began_ns: i64) -> Result<f64, String> {
         let seats = || seats.iter().flat_map(Range::clone);
         while !self.has_formed(seats()) {
@@ -251,7 +251,7 @@ impl Roster {
         self.crew.turn(deadline_ns.min(now_ns + LOOK_UP_NS))
     }
 
-    /// Each partition has one reader, and members have as many as each other, or one more.
+    /// Whether each partition has exactly one owner, and the members' partition counts differ by at most one.
     fn has_formed(&self, seats: impl Iterator<Item = usize> + Clone) -> bool {
         let slots = self.terms.topics.slots() as usize;
         let counts = || seats.clone().map(|seat| self.crew.member(seat).slots().len());
@@ -266,7 +266,7 @@ impl Roster {
         is_read.iter().all(|is_read| *is_read)
     }
 
-    /// Members leave, as good consumers do, and the topic goes. What cannot be done any more is left.
+    /// Makes the members leave their groups and deletes the topic, on a best-effort basis.
     pub(super) fn close(mut self) {
         self.crew.stop_commits();
         for seat in 0..self.crew.seats() {
@@ -282,7 +282,7 @@ impl Roster {
             }
         }
         if let Err(error) = self.admin.delete(&self.terms.topics) {
-            eprintln!("millstream-bench: topic {} was not deleted: {error}", self.terms.topics.names[0]);
+            eprintln!("millstream-bench: failed to delete topic {}: {error}", self.terms.topics.names[0]);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The result for people.
+//! Formats a `groups` result as a Markdown table.
 
 use std::fmt::Write as _;
 
@@ -22,7 +22,7 @@ pub(super) fn markdown(findings: &Findings) -> String {
         }
     }
     for (error, count) in &findings.again {
-        row(&format!("asked again: {error}"), "answers", &number::whole(*count));
+        row(&format!("retried: {error}"), "responses", &number::whole(*count));
     }
     if let Some(why) = &findings.why_incomplete {
         let _ = write!(text, "\n\nIncomplete: {why}.");

@@ -1,4 +1,4 @@
-//! A run from its first connection to its result.
+//! Orchestrates a run, from starting the threads to building the result.
 
 use std::fs::File;
 use std::io::BufWriter;
@@ -23,16 +23,16 @@ use crate::machine::{Busy, CpuTimes, Root, empty_page_cache};
 use crate::result::{RunResult, Second};
 use crate::workload::From;
 
-/// From the decision to begin to the first record: every thread must have heard of it.
+/// The delay before the first record, which lets every thread see the start signal.
 const START_NS: i64 = 50 * NS_PER_MS;
 const LOOK_UP: Duration = Duration::from_millis(20);
-/// For what is under way when a run is cut short.
+/// How long to wait for requests in flight when a run is aborted.
 const CUT_DRAIN_NS: i64 = 2 * NS_PER_S;
 
-/// None where a thread could not begin.
+/// A thread returns `None` if it failed to initialize.
 type Threads<R> = Vec<JoinHandle<Option<R>>>;
 
-/// The calling thread's side of a run.
+/// The orchestrating thread's state during a run.
 struct Stage<'a> {
     plan: Arc<Plan>,
     signals: Arc<Signals>,
@@ -42,7 +42,7 @@ struct Stage<'a> {
     assembly: Assembly,
     total: Interval,
     seconds: Vec<Second>,
-    /// Of those, how many readers could not cope with.
+    /// The number of seconds in which the readers were saturated.
     overrun_s: u64,
     hlog: Option<IntervalLog<BufWriter<File>>>,
     incomplete: Option<String>,
@@ -55,7 +55,7 @@ pub(super) fn conduct(
     observer: &mut dyn Observer,
 ) -> Result<RunResult, LoadError> {
     let (plan, signals) = (Arc::new(plan), Arc::new(Signals::new()));
-    let file = |error: std::io::Error| LoadError::Workload(format!("the .hlog file: {error}"));
+    let file = |error: std::io::Error| LoadError::Workload(format!("failed to write the .hlog file: {error}"));
     let hlog = options.hlog.as_ref().map(File::create).transpose().map_err(file)?;
     let (out, ticks) = channel();
     let senders = start_senders(&plan, &signals, &out)?;
@@ -88,7 +88,7 @@ pub(super) fn conduct(
     stage.finish(admin, Facts { began_ms, measured_ns, is_cold, cpu, all_cpus, sent, read })
 }
 
-/// What all senders together have to say.
+/// The combined reports of all sender threads.
 #[derive(Default)]
 struct Sent {
     acknowledged: Acknowledged,
@@ -120,11 +120,11 @@ impl Sent {
     }
 }
 
-/// What is known when all threads have ended.
+/// The data collected once all threads have exited.
 struct Facts {
     began_ms: i64,
     measured_ns: i64,
-    /// None if that was not asked.
+    /// Whether the page cache was dropped; `None` if the workload did not request that.
     is_cold: Option<bool>,
     cpu: CpuTime,
     all_cpus: Option<Busy>,
@@ -197,7 +197,7 @@ fn read(
     Reader::new(plan, signals, consumers, begin, thread, Some(out)).map(Reader::run)
 }
 
-/// A thread that makes what it works with by itself: its timers and its files are its own.
+/// Spawns a thread that creates its own state, because timer slack and pollers are per thread.
 fn spawn<R: Send + 'static>(
     name: String,
     signals: Arc<Signals>,
@@ -216,7 +216,7 @@ fn spawn<R: Send + 'static>(
 }
 
 fn join<R>(threads: Threads<R>) -> Result<Vec<R>, LoadError> {
-    let failed = || LoadError::Failed("a thread of the generator ended before its time".to_owned());
+    let failed = || LoadError::Failed("a load generator thread exited unexpectedly".to_owned());
     threads.into_iter().map(|thread| thread.join().ok().flatten().ok_or_else(failed)).collect()
 }
 
@@ -225,7 +225,7 @@ impl Stage<'_> {
         while self.signals.ready() < threads {
             let failure = self.signals.failure();
             let why =
-                failure.or_else(|| self.options.stop.is_set().then(|| "stopped before it began".to_owned()));
+                failure.or_else(|| self.options.stop.is_set().then(|| "stopped before the run started".to_owned()));
             if let Some(why) = why {
                 self.signals.cut_short(0, 0);
                 return Err(LoadError::Failed(why));
@@ -245,7 +245,8 @@ impl Stage<'_> {
         times
     }
 
-    /// Follows the run until nothing more is sent. Returns what the measured time cost the generator, and what all CPUs did.
+    /// Supervises the run until sending stops. Returns the generator's CPU time and the host's CPU
+    /// utilization in the measurement window.
     fn watch(&mut self, times: Times) -> (CpuTime, Option<Busy>) {
         let machine = Root::of_this_machine();
         self.watch_until(|_| times.measure_ns);
@@ -260,7 +261,7 @@ impl Stage<'_> {
     fn watch_until(&mut self, end_ns: impl Fn(&Signals) -> i64) {
         loop {
             let now_ns = clock::now_ns();
-            // A run that was cut short has no more phases.
+            // An aborted run skips its remaining phases.
             let left_ns = end_ns(&self.signals).min(self.signals.until_ns()) - now_ns;
             if left_ns <= 0 {
                 return;
@@ -313,11 +314,11 @@ impl Stage<'_> {
         }
         if let Err(error) = written {
             self.hlog = None;
-            self.incomplete.get_or_insert(format!("the .hlog file: {error}"));
+            self.incomplete.get_or_insert(format!("failed to write the .hlog file: {error}"));
         }
     }
 
-    /// Waits for consumers to come to the end of what there is, then for the last seconds of all threads.
+    /// Waits for the consumers to reach the end offsets, then collects the last intervals of all threads.
     fn drain(
         &mut self,
         admin: &mut Admin,
@@ -329,7 +330,8 @@ impl Stage<'_> {
         if !readers.is_empty() {
             let topics = self.plan.topics.clone();
             let left_ns = self.signals.deadline_ns() - clock::now_ns();
-            // Also past the deadline it is asked once: consumers are hardly ever behind by then.
+            // Request the offsets at least once even after the deadline, because consumers have usually
+            // caught up by then.
             let patience = Duration::from_nanos(left_ns.max(0) as u64);
             match admin.retry(patience, |admin| admin.offsets(&topics, Bound::Latest)) {
                 Ok(ends) => self.signals.set_ends(ends),
@@ -372,12 +374,12 @@ impl Stage<'_> {
                     others.extend(audit);
                 }
                 Err(error) => {
-                    self.incomplete.get_or_insert(format!("nothing was verified: {error}"));
+                    self.incomplete.get_or_insert(format!("verification failed to run: {error}"));
                 }
             }
         }
         if self.plan.is_compacted() || self.incomplete.is_some() && !is_read {
-            // What is not there was removed on purpose, or nobody could look.
+            // Missing records do not count as lost if they were compacted away or could not be read back.
             acknowledged = Acknowledged::default();
         }
         let (consumers, others) = if ledgers.is_empty() { (others, Vec::new()) } else { (ledgers, others) };
@@ -388,7 +390,7 @@ impl Stage<'_> {
         if let Some(hlog) = self.hlog.take()
             && let Err(error) = hlog.finish()
         {
-            self.incomplete.get_or_insert(format!("the .hlog file: {error}"));
+            self.incomplete.get_or_insert(format!("failed to write the .hlog file: {error}"));
         }
         let findings = Findings {
             began_ms: facts.began_ms,
@@ -414,7 +416,7 @@ impl Stage<'_> {
         Ok(outcome::result(&self.plan, self.options, findings))
     }
 
-    /// Reads everything again from the beginning: what a consumer saw may be gone since.
+    /// Reads all records back from the beginning, because a record may have been lost after it was consumed.
     fn audit(&self, admin: &mut Admin) -> Result<(Vec<Ledger>, bool), LoadError> {
         let topics = self.plan.topics.clone();
         let ends = admin.retry(self.plan.patience, |admin| admin.offsets(&topics, Bound::Latest))?;
@@ -432,7 +434,7 @@ impl Stage<'_> {
     }
 }
 
-/// What was acknowledged and is gone, number by number.
+/// Prints the sequence numbers of acknowledged records that are missing from the log.
 fn tell(plan: &Plan, verdicts: &std::collections::BTreeMap<u32, accounts::Verdict>) {
     for (slot, verdict) in verdicts {
         let (topic, partition) = (plan.topics.name(*slot), plan.topics.partition(*slot));

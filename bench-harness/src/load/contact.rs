@@ -1,5 +1,5 @@
-//! Keeping touch with brokers, as senders and readers do alike: who leads what, connections that are opened elsewhere, and
-//! patience with a broker that is out of reach.
+//! Cluster connectivity, shared by senders and readers: tracks partition leaders, opens connections through
+//! the connector thread, and times out unreachable brokers.
 
 use std::io;
 use std::sync::Arc;
@@ -15,32 +15,32 @@ use crate::client::poller::Poller;
 use crate::client::scout::{Call, Errand, News, Scout};
 use crate::clock::NS_PER_MS;
 
-/// Between tries.
+/// The backoff between retries.
 pub(super) const PAUSE_NS: i64 = 100 * NS_PER_MS;
-/// With a scout out there may be news at any time.
+/// How often to poll the connector while it has pending tasks.
 const NEWS_NS: i64 = 2 * NS_PER_MS;
 
 pub(super) struct Contact {
     plan: Arc<Plan>,
     signals: Arc<Signals>,
     pub(super) scout: Scout,
-    /// By slot.
+    /// The leader of each slot.
     pub(super) leaders: Vec<Option<i32>>,
     is_asking: bool,
     ask_at_ns: i64,
-    /// Since when not every line is up.
+    /// When the current outage started; `None` if all connections are up.
     down_since_ns: Option<i64>,
 }
 
-/// What a sender or a reader has to hear of.
+/// An event that a sender or reader must handle.
 pub(super) enum Tidings {
-    /// Partitions have other leaders.
+    /// Partition leaders have changed.
     Moved,
     Dialed {
         ticket: u64,
         call: Result<Call, ClientError>,
     },
-    /// Earliest and latest offsets by slot, unless they cannot be learned right now.
+    /// Earliest and latest offsets by slot; `None` if the lookup failed.
     Bounds {
         ticket: u64,
         bounds: Option<(Vec<i64>, Vec<i64>)>,
@@ -60,7 +60,7 @@ impl Contact {
         }
     }
 
-    /// When to look for news.
+    /// When to poll for events next.
     pub(super) fn next_look_ns(&self, now_ns: i64) -> i64 {
         if self.scout.out > 0 { now_ns + NEWS_NS } else { i64::MAX }
     }
@@ -69,12 +69,12 @@ impl Contact {
         self.leaders.iter().all(Option::is_some)
     }
 
-    /// Leaders may be others by now.
+    /// Schedules a leader lookup, because the known leaders may be stale.
     pub(super) fn doubt_leaders(&mut self, now_ns: i64) {
         self.ask_at_ns = self.ask_at_ns.min(now_ns);
     }
 
-    /// A connection broke.
+    /// Records that a connection was lost.
     pub(super) fn lost(&mut self, now_ns: i64) {
         self.doubt_leaders(now_ns);
         self.down_since_ns.get_or_insert(now_ns);
@@ -88,7 +88,7 @@ impl Contact {
         }
     }
 
-    /// The next of what has come.
+    /// Returns the next event, if any.
     pub(super) fn tidings(&mut self, now_ns: i64) -> Option<Tidings> {
         loop {
             match self.scout.news()? {
@@ -117,7 +117,7 @@ impl Contact {
         }
     }
 
-    /// Has a connection opened for a wire that has none.
+    /// Has the connector open a connection for `socket` if it is down.
     pub(super) fn dial(&mut self, wire: &mut Wire, ticket: u64, node: i32) {
         if wire.is_down() {
             wire.dial();
@@ -125,7 +125,8 @@ impl Contact {
         }
     }
 
-    /// Gives a wire the connection that was opened for it, to speak one API on. After an error it has none.
+    /// Attaches a newly opened connection to `socket` and selects the version of its one API. On error,
+    /// `socket` stays down.
     pub(super) fn connect(
         &mut self,
         wire: &mut Wire,
@@ -142,18 +143,18 @@ impl Contact {
             io::Error::other(error.to_string())
         })?;
         let Some(version) = call.served.version(api, version_max) else {
-            self.signals.fail(|| format!("the broker serves no version of {api} that is known here"));
+            self.signals.fail(|| format!("the broker and this client have no version of {api} in common"));
             return Err(io::ErrorKind::Unsupported.into());
         };
         let link = Link::new(call.stream)?;
         poller.add(&link, token)?;
         wire.connect(link, version);
-        // Ten thousand connections take their time: patience is for a broker that takes none of them.
+        // Opening thousands of connections takes time, so any successful connection resets the outage timer.
         self.down_since_ns = None;
         Ok(())
     }
 
-    /// Gives the run up where brokers are out of reach for too long.
+    /// Fails the run if brokers have been unreachable for longer than the outage timeout.
     pub(super) fn judge_patience(&mut self, is_connected: bool, now_ns: i64) {
         if is_connected {
             self.down_since_ns = None;
@@ -163,7 +164,7 @@ impl Contact {
         let patience = self.plan.patience;
         if now_ns - since_ns > patience.as_nanos() as i64 {
             let bootstrap = &self.plan.bootstrap;
-            self.signals.fail(|| format!("no answer from {bootstrap} for {} s", patience.as_secs()));
+            self.signals.fail(|| format!("no response from {bootstrap} for {} s", patience.as_secs()));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A group of consumers that share the partitions: what those of all threads know of each other.
+//! The state of a consumer group that its members share across reader threads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
@@ -7,14 +7,14 @@ use crate::client::group::Terms;
 
 #[derive(Debug)]
 pub(crate) struct Group {
-    /// Among the groups of the run.
+    /// The group's index within the run.
     pub(crate) number: usize,
     pub(crate) terms: Arc<Terms>,
-    /// Members that it will have.
+    /// The expected number of members.
     pub(crate) size: usize,
-    /// How far each slot was read, whoever did it.
+    /// The highest position that any member has reached, by slot.
     read: Vec<AtomicI64>,
-    /// How many slots members read from.
+    /// The number of slots that members currently consume.
     held: AtomicUsize,
 }
 
@@ -32,7 +32,7 @@ impl Group {
         self.read.iter().zip(ends).all(|(read, end)| read.load(Ordering::Relaxed) >= *end)
     }
 
-    /// A member reads from other slots than before.
+    /// Records that a member now consumes `slots` slots instead of `before`.
     pub(crate) fn hold(&self, slots: usize, before: usize) {
         self.held.fetch_add(slots, Ordering::Relaxed);
         self.held.fetch_sub(before, Ordering::Relaxed);

@@ -1,8 +1,9 @@
-//! The same load through librdkafka instead of our own client: same schedule, same payloads, same accounts, so that whoever
-//! doubts our client can look whether results depend on it. A cargo feature, off by default: it takes a C compiler.
+//! Generates the load with librdkafka instead of the built-in client, to check that results do not depend on
+//! the client. Schedule, payloads and accounting are the same. The cargo feature is off by default because it
+//! needs a C compiler.
 //!
-//! What differs: librdkafka has threads of its own, so that its CPU is higher and its records wait in queues that ours does not
-//! have. Latencies end when librdkafka's callback is called; how long records waited for their reader is not known.
+//! librdkafka runs its own threads, so it uses more CPU and adds queueing delay. Latencies end when its
+//! callback runs, and the reading lag is unknown.
 
 use rdkafka::ClientConfig;
 
@@ -11,14 +12,14 @@ use super::plan::Plan;
 pub(super) mod reader;
 pub(super) mod sender;
 
-/// Of one instance: nothing is to be refused that our own client would take.
+/// Queue limits per instance, high enough to accept everything that the built-in client accepts.
 const QUEUE_KIB: usize = 1 << 20;
 const QUEUE_MESSAGES: usize = 10_000_000;
 const BATCH_MESSAGES_MAX: usize = 1_000_000;
-/// Of a request, beside its records.
+/// The size of a request in addition to its records.
 const OVERHEAD_BYTES: usize = 64 << 10;
 
-/// For the result.
+/// The client name recorded in the result.
 pub(super) fn name() -> String {
     format!("librdkafka {}", rdkafka::util::get_rdkafka_version().1)
 }

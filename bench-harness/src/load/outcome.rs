@@ -1,4 +1,4 @@
-//! What may be believed of a run, and the document that says so.
+//! Decides whether a run is valid, and builds its result.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +11,14 @@ use crate::latency::{self, Histogram};
 use crate::machine::Busy;
 use crate::result::{Accounts, FORMAT, Generator, Latencies, Outcome, PartitionAccounts, RunResult, Second};
 
-/// A generator later than this is not believed, unless the broker was later by far.
+/// A higher p99 generator lag invalidates the run, unless it is a small share of the measured latency.
 const LAG_P99_MAX_NS: u64 = NS_PER_MS as u64;
-/// One late moment is one of the machine's, up to this.
+/// A single stall of the load generator is tolerated up to this length.
 const LAG_MAX_NS: u64 = 100 * NS_PER_MS as u64;
-/// So much of a latency may be the generator's own.
+/// The load generator may cause up to one part in this many of a measured latency.
 const OWN_SHARE: u64 = 10;
 
-/// All that is known when a run is over.
+/// Everything that was measured in a run.
 #[derive(Debug)]
 pub(super) struct Findings {
     pub(super) began_ms: i64,
@@ -26,23 +26,23 @@ pub(super) struct Findings {
     pub(super) is_cold: Option<bool>,
     pub(super) totals: Counts,
     pub(super) measured: Measured,
-    /// Refused, or nobody knows, or not even sent.
+    /// Records that were rejected, never acknowledged, or never sent.
     pub(super) failed: u64,
-    /// Of those, what the generator itself did not come to.
+    /// The failed records that the load generator did not send in time.
     pub(super) unsent: u64,
     pub(super) retried: u64,
-    /// Of threads that produce.
+    /// The nice value of the sender threads.
     pub(super) nice: i32,
     pub(super) refusal: Option<String>,
     pub(super) incomplete: Option<String>,
-    /// Consumers came to the end of every partition.
+    /// Consumers reached the end of every partition.
     pub(super) is_read: bool,
-    /// Partitions, counted for each consumer, of which something was deleted on purpose before it was read.
+    /// Partitions in which retention deleted unread records, counted per consumer.
     pub(super) overtaken: usize,
     pub(super) verdicts: BTreeMap<u32, Verdict>,
     pub(super) total: Interval,
     pub(super) seconds: Vec<Second>,
-    /// Seconds that readers could not cope with.
+    /// Seconds in which the readers were saturated.
     pub(super) overrun_s: u64,
     pub(super) cpu: CpuTime,
     pub(super) all_cpus: Option<Busy>,
@@ -51,7 +51,8 @@ pub(super) struct Findings {
 pub(super) fn result(plan: &Plan, options: &Options, findings: Findings) -> RunResult {
     let records = accounts(plan, &findings);
     let faults = faults(plan, &findings, &records);
-    // Records that were due at the very end and not sent are one of the faults, and are lateness, too.
+    // Records that were due at the very end and not sent appear in `faults`, but only mean that the generator
+    // was late.
     let is_sound = faults.len() == usize::from(findings.unsent > 0) && findings.incomplete.is_none();
     let outcome = judge(plan, &findings, faults);
     let is_only_late = is_sound && outcome != Outcome::Valid;
@@ -138,24 +139,24 @@ fn accounts(plan: &Plan, findings: &Findings) -> Accounts {
     }
 }
 
-/// What went wrong with records.
+/// Describes each kind of record fault that invalidates the run.
 fn faults(plan: &Plan, findings: &Findings, records: &Accounts) -> Vec<String> {
     let refusal = || findings.refusal.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
     let faults = [
         (records.lost > 0).then(|| format!("{} records were acknowledged and are lost", records.lost)),
-        (records.corrupted > 0).then(|| format!("{} records came back changed", records.corrupted)),
+        (records.corrupted > 0).then(|| format!("{} records were corrupt when consumed", records.corrupted)),
         (plan.workload.produce.idempotent && records.reordered > 0).then(|| {
-            format!("{} records came out of order, and their producers are idempotent", records.reordered)
+            format!("{} records were reordered although the producers are idempotent", records.reordered)
         }),
         (findings.unsent > 0)
-            .then(|| format!("the generator did not come to {} records that were due", findings.unsent)),
+            .then(|| format!("the load generator failed to send {} scheduled records in time", findings.unsent)),
         (records.failed > findings.unsent).then(|| {
             let failed = records.failed - findings.unsent;
-            format!("{failed} records were refused or not acknowledged in time{}", refusal())
+            format!("{failed} records were rejected or not acknowledged in time{}", refusal())
         }),
         (!findings.is_read).then(|| {
             let limit = plan.drain.as_secs();
-            format!("consumers did not come to the end within {limit} s after it{}", refusal())
+            format!("consumers did not reach the end offsets within {limit} s after the load stopped{}", refusal())
         }),
         (records.measured_acked == 0).then(|| "nothing was acknowledged".to_owned()),
         (findings.overtaken > 0).then(|| {
@@ -172,7 +173,7 @@ fn judge(plan: &Plan, findings: &Findings, faults: Vec<String>) -> Outcome {
     if let Some(why) = &findings.incomplete {
         return Outcome::Incomplete { why: why.clone() };
     }
-    // Without a schedule there is nothing to be late for: what such a load finds is how fast both sides together are.
+    // Without a schedule the generator cannot lag; such a run measures the generator and the broker together.
     let own = if plan.workload.produce.rate.is_some() {
         own_faults(&findings.total, findings.overrun_s, findings.seconds.len() as u64)
     } else {
@@ -182,41 +183,41 @@ fn judge(plan: &Plan, findings: &Findings, faults: Vec<String>) -> Outcome {
     if why.is_empty() { Outcome::Valid } else { Outcome::Invalid { why: why.join("; ") } }
 }
 
-/// Where the generator itself was too slow.
+/// Describes the ways in which the load generator itself was too slow.
 fn own_faults(total: &Interval, overrun_s: u64, all_s: u64) -> Vec<String> {
     let Interval { ack, end_to_end, lag, reading_lag, .. } = total;
     let faults = [
         fell_behind(lag, ack).map(|(own, whole)| match own {
-            Own::Usual => format!("the generator fell behind its schedule: {whole} of acknowledgements"),
-            Own::Worst => format!("the generator stood still for {whole}"),
+            Own::Usual => format!("the load generator fell behind its schedule: {whole} for acknowledgements"),
+            Own::Worst => format!("the load generator stalled for {whole}"),
         }),
         fell_behind(reading_lag, end_to_end).map(|(own, whole)| match own {
-            Own::Usual => format!("the generator fell behind in reading: {whole} from end to end"),
-            Own::Worst => format!("the generator read nothing for {whole}"),
+            Own::Usual => format!("the load generator fell behind in reading: {whole} end to end"),
+            Own::Worst => format!("the load generator stopped reading for {whole}"),
         }),
         (overrun_s * OWN_SHARE > all_s).then(|| {
-            format!("the generator had no time left to read more in {overrun_s} of {all_s} seconds")
+            format!("the load generator's readers were saturated in {overrun_s} of {all_s} seconds")
         }),
     ];
     faults.into_iter().flatten().collect()
 }
 
-/// In which way the generator was late.
+/// Which statistic of the generator's lag is too high.
 enum Own {
     Usual,
     Worst,
 }
 
-/// Whether what was measured may be the generator's own slowness.
+/// Checks whether the generator's lag is large enough to distort `latency`, and describes it if so.
 fn fell_behind(lag: &Histogram, whole: &Histogram) -> Option<(Own, String)> {
     let (lag_p99, whole_p99) = (lag.value_at_quantile(0.99), whole.value_at_quantile(0.99));
     let told = |ns: u64| clock::in_words(ns as i64);
     if lag_p99 > LAG_P99_MAX_NS && lag_p99 > whole_p99 / OWN_SHARE {
-        let compared = format!("p99 of its own lag is {}, {}", told(lag_p99), told(whole_p99));
+        let compared = format!("its p99 lag is {}, against a p99 latency of {}", told(lag_p99), told(whole_p99));
         return Some((Own::Usual, compared));
     }
     let is_worst = lag.max() > LAG_MAX_NS && lag.max() > whole.max() / 2;
-    is_worst.then(|| (Own::Worst, format!("{} of a worst case of {}", told(lag.max()), told(whole.max()))))
+    is_worst.then(|| (Own::Worst, format!("{}, against a maximum latency of {}", told(lag.max()), told(whole.max()))))
 }
 
 #[cfg(test)]
@@ -235,11 +236,11 @@ mod tests {
     fn a_generator_that_is_late_by_itself_is_not_believed() {
         assert!(fell_behind(&of(&[(0, 1_000)]), &of(&[(1, 1_000)])).is_none());
         assert!(fell_behind(&of(&[(5, 1_000)]), &of(&[(6, 1_000)])).is_some());
-        // Late, but the broker is what is seen.
+        // The generator lags, but the broker's latency dominates.
         assert!(fell_behind(&of(&[(5, 1_000)]), &of(&[(500, 1_000)])).is_none());
-        // A hiccup that nobody would see.
+        // A short stall is tolerated.
         assert!(fell_behind(&of(&[(0, 10_000), (50, 1)]), &of(&[(1, 10_000)])).is_none());
-        // One that is the whole of the worst case.
+        // This stall accounts for the maximum latency.
         assert!(fell_behind(&of(&[(0, 10_000), (400, 1)]), &of(&[(1, 9_999), (401, 1)])).is_some());
         assert!(fell_behind(&of(&[(0, 10_000), (200, 1)]), &of(&[(1, 9_999), (1_000, 1)])).is_none());
     }
@@ -252,11 +253,11 @@ mod tests {
         };
         let quick = of(&[(0, 1_000)], &[(1, 1_000)]);
         assert_eq!(own_faults(&quick, 3, 30), [""; 0]);
-        // After a stall of the broker there is much to be read: that is not the generator's fault.
+        // A backlog after a broker stall is not the generator's fault.
         assert_eq!(own_faults(&of(&[(0, 980), (90, 20)], &[(0, 980), (2_000, 20)]), 1, 30), [""; 0]);
         let [why] = &own_faults(&of(&[(4, 1_000)], &[(8, 1_000)]), 0, 30)[..] else { panic!("one fault") };
         assert!(why.contains("fell behind in reading"), "{why}");
         let [why] = &own_faults(&quick, 4, 30)[..] else { panic!("one fault") };
-        assert!(why.contains("no time left to read more in 4 of 30 seconds"), "{why}");
+        assert!(why.contains("saturated in 4 of 30 seconds"), "{why}");
     }
 }

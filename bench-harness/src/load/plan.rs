@@ -1,4 +1,4 @@
-//! A workload turned into what threads can do, or refused with a reason.
+//! Validates a workload and its options, and derives the plan that all threads follow.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use crate::clock;
 use crate::random::Random;
 use crate::workload::{KEY_BYTES, Keys, Workload};
 
-/// How long a broker may be out of reach before a run is given up.
+/// How long a broker may be unreachable before the run is aborted.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// With `verify`, which is there to outlast restarts.
+/// The outage timeout with `verify`, which must survive broker restarts.
 const PATIENCE_VERIFYING: Duration = Duration::from_secs(120);
-/// How long after the end answers and deliveries are waited for.
+/// How long to wait for acknowledgements and deliveries after sending stops.
 const DRAIN: Duration = Duration::from_secs(30);
-/// The same for consumers that begin behind, and may still be on their way.
+/// The drain timeout for consumers that start with a backlog and may still be catching up.
 const DRAIN_BEHIND: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ pub(crate) struct Plan {
     pub(crate) workload: Workload,
     pub(crate) bootstrap: String,
     pub(crate) client: Client,
-    /// In every payload and in topic names.
+    /// A random run ID, used in every payload and in topic names.
     pub(crate) run: u32,
     pub(crate) topics: TopicSet,
     pub(crate) codec: Codec,
@@ -37,10 +37,10 @@ pub(crate) struct Plan {
     pub(crate) sender_threads: u32,
     pub(crate) spin: bool,
     pub(crate) reader_threads: u32,
-    /// That consumers are members of, in turns; none if each reads everything.
+    /// The consumer groups, which consumers join round-robin. Empty if each consumer reads all partitions.
     pub(crate) groups: Vec<Arc<Group>>,
     pub(crate) commit_interval_ns: i64,
-    /// For each producer, if they are idempotent.
+    /// One per producer if the producers are idempotent.
     pub(crate) identities: Vec<Identity>,
     pub(crate) patience: Duration,
     pub(crate) drain: Duration,
@@ -49,7 +49,8 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn new(workload: &Workload, options: &Options) -> Result<Self, LoadError> {
-        // Asked here too: a command line, or a sweep, may have changed what a file said.
+        // Validate again, because the command line or a sweep may have changed the workload since it was
+        // parsed.
         if let Some(wrong) = workload.check().into_iter().next() {
             return Err(LoadError::Workload(format!("{}: {}", wrong.keys.join("."), wrong.message)));
         }
@@ -59,25 +60,25 @@ impl Plan {
                 return Err(LoadError::Workload(why.to_owned()));
             }
             if options.spin {
-                return Err(LoadError::Workload("--spin: not with --client librdkafka".to_owned()));
+                return Err(LoadError::Workload("--spin is not supported with --client librdkafka".to_owned()));
             }
             if workload.topics.prime {
-                let why = "topics.prime: not with --client librdkafka; remove it from the workload";
+                let why = "topics.prime is not supported with --client librdkafka; remove it from the workload";
                 return Err(LoadError::Workload(why.to_owned()));
             }
             if workload.consume.group.is_some() {
-                return Err(LoadError::Workload("consume.group: not with --client librdkafka".to_owned()));
+                return Err(LoadError::Workload("consume.group is not supported with --client librdkafka".to_owned()));
             }
         }
         if options.bootstrap.contains("://") {
-            let why = format!("{}: TLS and SASL are not supported yet, give HOST:PORT", options.bootstrap);
+            let why = format!("{}: TLS and SASL are not supported yet; use a plaintext HOST:PORT", options.bootstrap);
             return Err(LoadError::Workload(why));
         }
-        let codec = Codec::from_name(&workload.produce.codec).expect("checked a moment ago");
+        let codec = Codec::from_name(&workload.produce.codec).expect("the codec was validated above");
         let run = Random::new(clock::wall_ms() as u64 ^ u64::from(std::process::id()) << 40).bits() as u32;
         let names = (0..workload.topics.count).map(|at| format!("bench-{run:08x}-{at}")).collect();
         let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
-        // Half of the machine for each side of the load; a broker beside it needs the same cores.
+        // Use half of the cores each for senders and readers. A broker on the same host competes for them.
         let threads = options.threads.map_or((cores / 2).max(1), |threads| threads.max(1) as u32);
         Ok(Self {
             workload: workload.clone(),
@@ -91,7 +92,7 @@ impl Plan {
             spin: options.spin,
             reader_threads: match options.client {
                 Client::Own => threads.min(workload.consume.consumers),
-                // It has no way to wait for several.
+                // One thread cannot wait on several librdkafka consumers.
                 Client::Librdkafka => workload.consume.consumers,
             },
             groups: Vec::new(),
@@ -107,7 +108,7 @@ impl Plan {
         })
     }
 
-    /// Makes the groups of the workload, of which each has as many members as any other, or one less.
+    /// Creates the workload's consumer groups. Their sizes differ by at most one.
     pub(crate) fn make_groups(&mut self, protocol: Protocol, topic_ids: &[Uuid]) {
         let (consumers, groups) = (self.workload.consume.consumers, self.workload.consume.groups);
         let group = |number: u32| {
@@ -124,7 +125,8 @@ impl Plan {
         self.groups = (0..groups).map(group).collect();
     }
 
-    /// What a sending thread writes before the load begins. The first ones write one more where it does not come out even.
+    /// The number of backlog records that a sender thread writes before the load starts. The first threads
+    /// get the remainder.
     pub(crate) fn backlog_of(&self, thread: u32) -> u64 {
         let (backlog, threads) = (self.workload.consume.backlog_records, u64::from(self.sender_threads));
         backlog / threads + u64::from(u64::from(thread) < backlog % threads)
@@ -139,7 +141,7 @@ impl Plan {
         self.workload.records.bytes as usize
     }
 
-    /// Of a record's key and value.
+    /// The size of a record's key and value.
     pub(crate) fn record_bytes(&self) -> usize {
         let key_bytes = if self.workload.records.keys == Keys::None { 0 } else { KEY_BYTES };
         self.value_bytes() + key_bytes
@@ -149,13 +151,13 @@ impl Plan {
         self.workload.produce.batch_bytes as usize
     }
 
-    /// Records are deleted on purpose, the oldest first.
+    /// Whether the topics have a retention limit, which deletes the oldest records.
     pub(crate) fn deletes(&self) -> bool {
         let config = &self.workload.topics.config;
         ["retention.bytes", "retention.ms"].iter().any(|name| config.get(*name).is_some_and(|it| it != "-1"))
     }
 
-    /// Records vanish on purpose.
+    /// Whether the topics are compacted, so that records may legitimately disappear.
     pub(crate) fn is_compacted(&self) -> bool {
         self.workload.topics.config.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
     }

@@ -1,6 +1,8 @@
-//! A thread that reads: several consumers on one loop. Each reads all partitions, with one fetch under way to each broker.
+//! A reader thread: runs several consumers on one event loop. Each consumer keeps one Fetch in flight per
+//! broker.
 //!
-//! `lines` asks for records and hears what came, `intake` looks at every one of them, `membership` is a consumer's place in a group.
+//! `connections` sends fetches and handles responses, `intake` verifies every record, and `membership`
+//! handles consumer groups.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -25,17 +27,17 @@ mod intake;
 mod lines;
 mod membership;
 
-/// In place of a line's number, for the connection to a group's coordinator.
+/// The connection index that denotes the connection to the group coordinator.
 const GROUP_LINE: usize = u32::MAX as usize;
 const LOOK_UP_NS: i64 = 50 * NS_PER_MS;
-/// So long the kernel takes to wake a thread that had nothing to do.
+/// A shorter wait does not count as idle time, because waking a sleeping thread takes about this long.
 const REST_NS_MIN: i64 = 20_000;
 
 /// When the first fetch is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Begin {
     AtOnce,
-    /// Consumers of what is there already: their reading is what is measured.
+    /// Used by consumers that read a backlog, so that their reading falls into the measurement window.
     WhenMeasuring,
 }
 
@@ -52,18 +54,18 @@ pub(crate) struct Reader {
     tally: Tally,
     is_reported: bool,
     since_ns: i64,
-    /// What is ready now came no earlier.
+    /// The earliest time at which the currently readable data can have arrived.
     came_ns: i64,
     now_ns: i64,
 }
 
 struct Consumer {
     ledger: Ledger,
-    /// None: it reads everything.
+    /// `None` for a consumer without a group, which reads all partitions.
     membership: Option<Membership>,
-    /// Where each slot is read next.
+    /// The next offset to fetch, by slot.
     offsets: Vec<i64>,
-    /// How many records of each slot the broker had left when it last answered.
+    /// The consumer lag by slot, as of the latest Fetch response.
     behind: Vec<i64>,
     lines: Vec<Line>,
     is_done: bool,
@@ -71,16 +73,16 @@ struct Consumer {
 
 #[derive(Debug)]
 pub(crate) struct ReaderReport {
-    /// With the number of the group, for one of many in a group.
+    /// One ledger per consumer, with the group's index if it is a group member.
     pub(crate) ledgers: Vec<(Option<usize>, Ledger)>,
     pub(crate) totals: Counts,
     pub(crate) measured: Measured,
-    /// All was read up to the ends.
+    /// Every consumer reached the end offsets.
     pub(crate) is_complete: bool,
 }
 
 impl Reader {
-    /// `thread` is counted over senders and readers; without `ticks` nothing is timed.
+    /// `thread` is an index over all sender and reader threads. Without `ticks`, no latencies are reported.
     pub(crate) fn new(
         plan: Arc<Plan>,
         signals: Arc<Signals>,
@@ -125,7 +127,7 @@ impl Reader {
             self.look_after_members();
             self.fetch_all();
             if let Err(error) = self.rest(&mut ready) {
-                self.signals.fail(|| format!("the generator cannot wait for its sockets: {error}"));
+                self.signals.fail(|| format!("the load generator failed to poll its sockets: {error}"));
                 break;
             }
             for readiness in &ready {
@@ -152,7 +154,7 @@ impl Reader {
         }
     }
 
-    /// Waits until there is something to do, and learns since when there may have been.
+    /// Waits for socket events or the next timer, and updates `arrived_ns`.
     fn rest(&mut self, ready: &mut Vec<Readiness>) -> std::io::Result<()> {
         let (looked_ns, from_ns) = (self.now_ns, clock::now_ns());
         self.poller.wait(self.next_wake_ns(), ready)?;
@@ -234,7 +236,7 @@ impl Reader {
 }
 
 impl Consumer {
-    /// Whoever of the group did it.
+    /// Whether this consumer, or its group as a unit, has reached the end offsets.
     fn has_read_up_to(&self, ends: &[i64]) -> bool {
         match &self.membership {
             Some(membership) => membership.group.has_read_up_to(ends),

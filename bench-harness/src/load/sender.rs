@@ -1,6 +1,6 @@
-//! A thread that sends: several producers on one loop that never waits for a broker.
+//! A sender thread: runs several producers on one event loop that never blocks on a broker.
 //!
-//! `flow` turns due records into batches, `lines` batches into requests and answers into acknowledgements.
+//! `flow` puts due records into batches. `connections` sends the batches and handles the responses.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -26,28 +26,29 @@ mod flow;
 mod lines;
 pub(crate) mod producer;
 
-/// Records due closer together than this are looked after together: waking for each would cost more than sending it.
+/// Records due within this interval share one wakeup, because a wakeup per record would cost more than
+/// sending it.
 const COALESCE_NS: i64 = 40_000;
-/// However quiet it is, so often the thread looks up.
+/// The longest time that the thread sleeps.
 const LOOK_UP_NS: i64 = 100 * NS_PER_MS;
-/// What all batches of a thread may take; then records that are due wait as instants only.
+/// The memory limit for a thread's batches. Beyond it, only the due times of records are queued.
 const BUFFER_BYTES_MAX: usize = 256 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// One record for each partition.
+    /// Writes one record to each partition.
     Priming {
         next_slot: u32,
         backlog: u64,
     },
-    /// Connects, then writes so many records as fast as they are taken.
+    /// Connects, then writes `left` backlog records at maximum rate.
     Backlog {
         left: u64,
     },
-    /// All is set, and the start is waited for.
+    /// Waits for the start signal.
     Ready,
     Running,
-    /// Nothing more is due; what was handed over is seen through.
+    /// No more records are due; waits for the outstanding ones.
     Ending,
 }
 
@@ -57,51 +58,51 @@ pub(crate) struct Sender {
     phase: Phase,
     source: Source,
     producers: Vec<Producer>,
-    /// Whose turn it is to be given a record.
+    /// The producer that gets the next record.
     turn: usize,
     contact: Contact,
     poller: Poller,
     scratch: Writer,
     pool: BatchPool,
-    /// Open batches and when they may wait no longer: producer and slot.
+    /// Open batches, as (linger deadline, producer, slot).
     lingering: VecDeque<(i64, u32, u32)>,
-    /// Queues that were refused and when they go on.
+    /// Queues that are backing off after an error, as (resume time, producer, slot).
     paused: VecDeque<(i64, u32, u32)>,
-    /// Lines to look at: producer and line.
+    /// Connections that may have something to send, as (producer, connection).
     dirty: Vec<(u32, u32)>,
-    /// Lines to open, and when.
+    /// Connections to open, as (time, producer, connection).
     redials: VecDeque<(i64, u32, u32)>,
-    /// When to look for requests that nobody answers.
+    /// When to check for timed-out requests next.
     look_for_silent_at_ns: i64,
-    /// Records that were handed over and are not settled.
+    /// Records that were submitted and have neither been acknowledged nor failed.
     outstanding: u64,
     refused: u64,
-    /// Records that went out once more.
+    /// Records that were retried.
     retried: u64,
     tally: Tally,
     now_ns: i64,
     wall_ms: i64,
 }
 
-/// What a thread has to say in the end.
+/// The final counts of a sender thread.
 #[derive(Debug)]
 pub(crate) struct SenderReport {
     pub(crate) acknowledged: Vec<(Stream, Numbers)>,
     pub(crate) totals: Counts,
     pub(crate) measured: Measured,
-    /// For good.
+    /// Records that failed with a non-retriable error.
     pub(crate) refused: u64,
-    /// Due, and not handed over in time: the generator's own fault.
+    /// Records that were due but that the load generator did not submit in time.
     pub(crate) unsent: u64,
     pub(crate) retried: u64,
-    /// Of this thread.
+    /// The thread's nice value.
     pub(crate) nice: i32,
-    /// Handed over, and nobody knows what became of them.
+    /// Records that were submitted and got no response.
     pub(crate) unanswered: u64,
 }
 
-/// Who keeps a schedule goes before others on this thread's CPU, if the kernel lets it: a generator that waits for its
-/// broker to leave the CPU is late, and measures that wait.
+/// Raises this thread's priority, if permitted. A load generator that waits for the broker to yield the CPU
+/// falls behind its schedule and measures that wait.
 fn go_first() {
     let _ = setpriority_process(Some(gettid()), NICE_MIN);
 }
@@ -168,7 +169,7 @@ impl Sender {
             self.send_dirty();
             let until_ns = self.next_wake_ns();
             if let Err(error) = self.poller.wait(until_ns, &mut ready) {
-                self.signals.fail(|| format!("the generator cannot wait for its sockets: {error}"));
+                self.signals.fail(|| format!("the load generator failed to poll its sockets: {error}"));
                 break;
             }
             self.tell_time();
@@ -194,7 +195,7 @@ impl Sender {
         }
     }
 
-    /// Does what the phase is about, and goes on to the next when it is done.
+    /// Does the work of the current phase, and advances to the next phase when it is done.
     fn go_on(&mut self) {
         match self.phase {
             Phase::Priming { next_slot, backlog } => {
@@ -234,7 +235,7 @@ impl Sender {
         if self.phase == Phase::Ending && self.outstanding == 0 && self.source.held.is_empty() {
             return true;
         }
-        // Also while the start is still waited for: a run may be given up before it began.
+        // The deadline applies in every phase, because a run may be aborted before it starts.
         self.now_ns >= self.signals.deadline_ns()
     }
 

@@ -1,9 +1,9 @@
-//! What the controlling thread and the loading threads tell each other.
+//! State shared between the orchestrating thread and the sender and reader threads.
 
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
-/// When the phases of a run begin and end. CLOCK_MONOTONIC.
+/// The start of the warm-up and of the measurement window, in `CLOCK_MONOTONIC`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Times {
     pub(crate) begin_ns: i64,
@@ -15,15 +15,15 @@ pub(crate) struct Signals {
     /// Threads that are connected and have written their part of the backlog.
     ready: AtomicUsize,
     times: OnceLock<Times>,
-    /// From when on nothing more is sent.
+    /// When sending stops.
     until_ns: AtomicI64,
-    /// From when on nothing more is waited for.
+    /// When waiting for acknowledgements and deliveries stops.
     deadline_ns: AtomicI64,
-    /// How far consumers have to read, by slot.
+    /// The end offsets that consumers must reach, by slot.
     ends: OnceLock<Vec<i64>>,
-    /// Why the run cannot go on.
+    /// The first fatal error.
     failure: Mutex<Option<String>>,
-    /// The first refusal of a record, for the result.
+    /// The first non-fatal error, for the result.
     refusal: Mutex<Option<String>>,
 }
 
@@ -66,21 +66,21 @@ impl Signals {
         self.deadline_ns.load(Ordering::Relaxed)
     }
 
-    /// Ends the sending now and the waiting at the deadline.
+    /// Stops sending at `now_ns` and waiting at `deadline_ns`.
     pub(crate) fn cut_short(&self, now_ns: i64, deadline_ns: i64) {
         self.until_ns.fetch_min(now_ns, Ordering::Relaxed);
         self.deadline_ns.fetch_min(deadline_ns, Ordering::Relaxed);
     }
 
     pub(crate) fn set_ends(&self, ends: Vec<i64>) {
-        self.ends.set(ends).expect("ends are set once");
+        self.ends.set(ends).expect("end offsets are set once");
     }
 
     pub(crate) fn ends(&self) -> Option<&[i64]> {
         self.ends.get().map(Vec::as_slice)
     }
 
-    /// The first failure is the one that is told.
+    /// Records a fatal error. Only the first one is kept.
     pub(crate) fn fail(&self, why: impl FnOnce() -> String) {
         self.failure.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(why);
     }

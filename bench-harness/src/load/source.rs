@@ -1,4 +1,4 @@
-//! When a thread's records are due, and what they are made of; whatever client sends them.
+//! The schedule, keys and payloads of a sender thread's records, for either client.
 
 use std::collections::VecDeque;
 
@@ -15,18 +15,18 @@ const STREAM_KEYS: u64 = 1 << 40;
 const STREAM_BODIES: u64 = 2 << 40;
 
 pub(super) struct Source {
-    /// None: the broker sets the pace.
+    /// `None` if the broker sets the pace (closed loop or maximum rate).
     pub(super) schedule: Option<Schedule>,
     pub(super) keys: Keyspace,
     pub(super) bodies: Bodies,
-    /// Records that are due, for which there is no memory.
+    /// The due times of records that are waiting for buffer memory.
     pub(super) held: VecDeque<i64>,
-    /// Due in time and never handed over.
+    /// Records that were due before the end of the run and never submitted.
     pub(super) unsent: u64,
 }
 
 impl Source {
-    /// For a thread that has so many of the producers.
+    /// Creates the source of sender thread `index`, which runs `producers` producers.
     pub(super) fn new(plan: &Plan, index: u32, producers: usize) -> Self {
         let workload = &plan.workload;
         let produce = &workload.produce;
@@ -54,7 +54,8 @@ impl Source {
         }
     }
 
-    /// When the next record was due, if that is by now and before the end.
+    /// Returns the next record's due time and advances, if that time is at most `now_ns` and before
+    /// `until_ns`.
     #[inline]
     pub(super) fn take_due(&mut self, now_ns: i64, until_ns: i64) -> Option<i64> {
         let schedule = self.schedule.as_mut()?;
@@ -66,7 +67,7 @@ impl Source {
         Some(due_ns)
     }
 
-    /// What was due in time and not handed over in time was not sent, and that is the thread's own fault.
+    /// Counts the remaining records due before `until_ns` as unsent, which is the load generator's fault.
     pub(super) fn give_up_schedule(&mut self, until_ns: i64, now_ns: i64, tally: &mut Tally) {
         while let Some(due_ns) = self.take_due(i64::MAX, until_ns) {
             tally.sent(due_ns, now_ns);

@@ -1,4 +1,4 @@
-//! What a thread counts, second by second, and how the seconds of all threads become one.
+//! Per-thread counters and latency histograms for each second, and their merging across threads.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -18,7 +18,7 @@ pub(crate) struct Counts {
     pub(crate) delivered: u64,
 }
 
-/// What happened within the measured time, to the nanosecond.
+/// Counts of the events that fall exactly within the measurement window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Measured {
     pub(crate) acked: u64,
@@ -26,25 +26,25 @@ pub(crate) struct Measured {
     pub(crate) delivered: u64,
 }
 
-/// One second of one thread.
+/// One thread's statistics for one second.
 #[derive(Debug)]
 pub(crate) struct Tick {
     pub(crate) thread: usize,
-    /// Since measuring began.
+    /// Seconds since the start of the measurement window.
     pub(crate) second: i64,
-    /// Nothing more comes from this thread for seconds before this one.
+    /// This thread sends no more ticks for seconds before this one.
     pub(crate) next: i64,
     pub(crate) counts: Counts,
     pub(crate) ack: Option<Histogram>,
     pub(crate) end_to_end: Option<Histogram>,
-    /// Of whom the tick is: of sending or of reading.
+    /// The send lag or the reading lag, depending on `side`.
     pub(crate) lag: Option<Histogram>,
     pub(crate) side: Side,
-    /// A reader had no time left, and left records behind at the broker.
+    /// A reader was saturated and left records unread on the broker.
     pub(crate) is_overrun: bool,
 }
 
-/// Whose tally it is, and so what is timed.
+/// Whether a thread sends or reads, which determines the latency that it records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
     Sender,
@@ -59,25 +59,25 @@ pub(crate) struct Tally {
     out: Option<Sender<Tick>>,
     measure_ns: i64,
     until_ns: i64,
-    /// Before measuring begins there are no seconds, and nothing is timed.
+    /// The current second; `NOT_YET` before the measurement window, when no latencies are recorded.
     second: i64,
     counts: Counts,
     latency: Histogram,
     lag: Histogram,
-    /// Of this second, without anything to do.
+    /// Idle time in the current second.
     idle_ns: i64,
-    /// Records that consumers know of and did not take in yet.
+    /// The total consumer lag, in records.
     pub(crate) left_behind: i64,
     pub(crate) totals: Counts,
     pub(crate) measured: Measured,
 }
 
 const NOT_YET: i64 = i64::MIN;
-/// A reader that rests for less of a second has no time left.
+/// A reader with less idle time per second counts as saturated.
 const IDLE_NS_MIN: i64 = NS_PER_S / 20;
 
 impl Tally {
-    /// Without `out` nothing is timed.
+    /// Without `out`, no per-second statistics are reported.
     pub(crate) fn new(thread: usize, side: Side, signals: Arc<Signals>, out: Option<Sender<Tick>>) -> Self {
         Self {
             thread,
@@ -97,7 +97,7 @@ impl Tally {
         }
     }
 
-    /// Closes the second that is over. To be called before anything is counted at this time.
+    /// Reports the previous second if it is over. Call this before counting anything at `now_ns`.
     pub(crate) fn turn(&mut self, now_ns: i64) {
         self.until_ns = self.signals.until_ns();
         if self.measure_ns == i64::MAX {
@@ -111,7 +111,7 @@ impl Tally {
         }
     }
 
-    /// When the next second begins.
+    /// When the next second starts.
     pub(crate) fn turns_at_ns(&self) -> i64 {
         match self.second {
             NOT_YET => self.measure_ns,
@@ -119,7 +119,7 @@ impl Tally {
         }
     }
 
-    /// So long there was nothing to do.
+    /// Adds idle time.
     pub(crate) fn rested(&mut self, ns: i64) {
         self.idle_ns += ns;
     }
@@ -143,7 +143,7 @@ impl Tally {
         let is_overrun = self.side == Side::Reader && idle_ns < IDLE_NS_MIN && self.left_behind > 0;
         let (thread, second, side) = (self.thread, self.second, self.side);
         let tick = Tick { thread, second, next, counts, ack, end_to_end, lag, side, is_overrun };
-        // The other end is gone only when the run is.
+        // The receiver is only dropped when the run is over.
         let _ = out.send(tick);
     }
 
@@ -151,13 +151,13 @@ impl Tally {
         self.ship(i64::MAX);
     }
 
-    /// Whether a record that was due then has its latency counted.
+    /// Whether `intended_ns` is within the measurement window.
     #[inline]
     fn is_measured(&self, intended_ns: i64) -> bool {
         self.measure_ns <= intended_ns && intended_ns < self.until_ns
     }
 
-    /// A record was due and the client was given it.
+    /// Counts a record that was submitted to the client, and records the send lag.
     #[inline]
     pub(crate) fn sent(&mut self, intended_ns: i64, now_ns: i64) {
         self.counts.sent += 1;
@@ -179,7 +179,8 @@ impl Tally {
         }
     }
 
-    /// `kept_ns`: so long at most it waited for its reader, where that is known.
+    /// Counts a consumed record. `reader_delay_ns` is an upper bound on the delay caused by the reader, if
+    /// known.
     #[inline]
     pub(crate) fn delivered(&mut self, intended_ns: i64, now_ns: i64, kept_ns: Option<i64>) {
         self.counts.delivered += 1;
@@ -193,7 +194,7 @@ impl Tally {
     }
 }
 
-/// One second of all threads.
+/// The statistics of all threads for one second.
 #[derive(Debug)]
 pub(crate) struct Interval {
     pub(crate) counts: Counts,
@@ -261,11 +262,11 @@ impl Interval {
     }
 }
 
-/// Puts the threads' seconds together, and gives each when all threads are past it.
+/// Merges the threads' ticks, and releases each second once all threads have passed it.
 #[derive(Debug)]
 pub(crate) struct Assembly {
     open: BTreeMap<i64, Interval>,
-    /// The first second that a thread may still add to.
+    /// For each thread, the first second that it may still report.
     nexts: Vec<i64>,
 }
 
@@ -279,14 +280,14 @@ impl Assembly {
         self.nexts[tick.thread] = tick.next;
     }
 
-    /// The next second that is complete.
+    /// Removes and returns the oldest second if it is complete.
     pub(crate) fn next_complete(&mut self) -> Option<(i64, Interval)> {
         let all = self.nexts.iter().copied().min().unwrap_or(i64::MAX);
         let first = self.open.first_entry()?;
         (*first.key() < all).then(|| first.remove_entry())
     }
 
-    /// The rest, complete or not.
+    /// Returns the remaining seconds, complete or not.
     pub(crate) fn into_rest(self) -> impl Iterator<Item = (i64, Interval)> {
         self.open.into_iter()
     }

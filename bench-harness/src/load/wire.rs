@@ -1,4 +1,4 @@
-//! One connection to a broker, as a line of a sender or of a reader has it: it comes, goes, and comes again.
+//! A sender's or reader's socket to one broker, which may be down, connecting or up.
 
 use std::io;
 
@@ -8,7 +8,7 @@ use crate::client::poller::Poller;
 #[derive(Debug, Default)]
 pub(super) struct Wire {
     state: State,
-    /// Of the one API that is spoken on it.
+    /// The negotiated version of the only API used on this socket.
     pub(super) version: i16,
     watches_writes: bool,
 }
@@ -30,12 +30,12 @@ impl Wire {
         matches!(self.state, State::Up(_))
     }
 
-    /// The kernel took everything so far.
+    /// Whether the socket is up and has no buffered output.
     pub(super) fn has_room(&self) -> bool {
         matches!(&self.state, State::Up(link) if !link.has_output())
     }
 
-    /// None while it is not up.
+    /// Returns the connection if it is up.
     pub(super) fn link(&mut self) -> Option<&mut Link> {
         match &mut self.state {
             State::Up(link) => Some(link),
@@ -55,7 +55,7 @@ impl Wire {
         self.state = State::Down;
     }
 
-    /// Waits for room where the kernel took less than everything.
+    /// Polls for writability exactly while output is buffered.
     pub(super) fn watch_writes(&mut self, poller: &Poller, token: u64) -> io::Result<()> {
         let State::Up(link) = &self.state else { return Ok(()) };
         let watch = link.has_output();
@@ -74,7 +74,8 @@ impl Wire {
     }
 }
 
-/// Names a line to the kernel and to the scout: whose it is, and which of theirs.
+/// Packs a producer or consumer index and a connection index into an epoll token, also used as the
+/// connector's ticket.
 pub(super) fn token(at: usize, line: usize) -> u64 {
     (at as u64) << 32 | line as u64
 }

@@ -1,4 +1,4 @@
-//! The disk under a folder: from the mount to the device.
+//! Finds the mount and the block device that hold a directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ const SECTOR_BYTES: u64 = 512;
 pub(super) fn under(root: &Root, folder: &Path) -> Option<Disk> {
     let folder = absolute(folder)?;
     let mounts = root.text("proc/self/mountinfo")?;
-    // Of several mounts on one place the last is what is seen.
+    // With several mounts on one mount point, the last one is visible.
     let mount = mounts
         .lines()
         .filter_map(Mount::read)
@@ -29,7 +29,8 @@ pub(super) fn under(root: &Root, folder: &Path) -> Option<Disk> {
     Some(disk)
 }
 
-/// Also for a folder that will be made later: then what is there of the way to it counts.
+/// Returns an absolute path with its longest existing prefix canonicalized, because the directory may not
+/// exist yet.
 fn absolute(folder: &Path) -> Option<PathBuf> {
     let whole = std::path::absolute(folder).ok()?;
     let existing = whole.ancestors().find_map(|it| Some((it, fs::canonicalize(it).ok()?)));
@@ -59,7 +60,7 @@ impl Mount {
         let before: Vec<&str> = before.split(' ').collect();
         let mut after = after.split(' ');
         let (filesystem, source) = (after.next()?.to_owned(), after.next()?.to_owned());
-        // Options of this mount, then those of the file system.
+        // The per-mount options, followed by the superblock options.
         let mut options: Vec<&str> = before.get(5)?.split(',').collect();
         for option in after.next().unwrap_or_default().split(',').filter(|it| !it.is_empty()) {
             if !options.contains(&option) {
@@ -76,7 +77,7 @@ impl Mount {
     }
 }
 
-/// The kernel writes spaces and the like as `\040`.
+/// Decodes the octal escapes in mountinfo, such as `\040` for a space.
 fn unescaped(text: &str) -> String {
     let mut bytes = Vec::new();
     let mut rest = text.as_bytes();
@@ -96,10 +97,10 @@ fn unescaped(text: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// The folder in /sys that describes the whole device, not the partition.
+/// Returns the sysfs directory of the disk, rather than of its partition.
 fn device(root: &Root, number: &str, source: &str) -> Option<PathBuf> {
     let by_number = root.0.join("sys/dev/block").join(number);
-    // File systems over several devices have a number of their own and name one device.
+    // A multi-device file system has its own device number; its mount source names one of the devices.
     let by_name = root.0.join("sys/class/block").join(source.strip_prefix("/dev/").unwrap_or("-"));
     let found = fs::canonicalize(by_number).or_else(|_| fs::canonicalize(by_name)).ok()?;
     match found.join("queue").is_dir() {
@@ -110,7 +111,8 @@ fn device(root: &Root, number: &str, source: &str) -> Option<PathBuf> {
 
 fn describe(root: &Root, device: &Path, disk: &mut Disk) {
     let at = |rest: &str| device.join(rest).strip_prefix(&root.0).ok()?.to_str().map(str::to_owned);
-    // Canonical paths lie below the root only if the root is canonical; absolute ones need no root.
+    // `device` is canonical, so it is under `root` only if `root` is canonical too. Otherwise read it by its
+    // absolute path.
     let text = |rest: &str| match at(rest) {
         Some(path) => root.text(&path),
         None => fs::read_to_string(device.join(rest))
@@ -132,7 +134,7 @@ fn describe(root: &Root, device: &Path, disk: &mut Disk) {
     disk.device = name;
 }
 
-/// Of a device made of others (LVM, dm-crypt, md) the first of them.
+/// Returns the first underlying device of a stacked device (LVM, dm-crypt, md).
 fn below(device: &Path) -> Option<String> {
     let mut names: Vec<String> = fs::read_dir(device.join("slaves"))
         .ok()?

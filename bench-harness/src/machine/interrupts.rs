@@ -1,12 +1,13 @@
-//! Who interrupts whom: a CPU that answers a disk's interrupts has less time for a broker.
+//! Finds the busiest interrupts and their CPUs. A CPU that handles a disk's interrupts has less time for the
+//! broker.
 
 use super::{Interrupt, Root};
 
 const SHOWN: usize = 8;
-/// Fewer since the start are no load.
+/// Interrupts with a lower count since boot are ignored.
 const COUNT_MIN: u64 = 1000;
 
-/// The busiest that belong to devices; what CPUs send each other has no number.
+/// Returns the busiest device interrupts. Inter-processor interrupts have no number and are skipped.
 pub(super) fn busiest(root: &Root) -> Vec<Interrupt> {
     let Some(text) = root.text("proc/interrupts") else { return Vec::new() };
     let mut lines = text.lines();

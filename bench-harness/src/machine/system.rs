@@ -1,14 +1,14 @@
-//! CPU, memory, kernel, and what stands between this process and them.
+//! Reads facts about the CPU, memory, kernel, hypervisor and cgroup limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Cpu, CpuTimes, Limits, Memory, Root};
 
 const CPUS: &str = "sys/devices/system/cpu";
-/// More are not looked at one by one.
+/// The maximum number of CPUs whose governor is read.
 const CPUS_MAX: usize = 4096;
 
-/// Of the machine's own id, which is not for showing around, only a hash that serves no other end.
+/// Returns an application-specific hash of /etc/machine-id, which is confidential itself.
 pub(super) fn id(root: &Root) -> Option<String> {
     let id = root.text("etc/machine-id")?;
     let hash =
@@ -71,7 +71,7 @@ pub(super) fn memory(root: &Root) -> Memory {
     }
 }
 
-/// The kernel puts the one that holds in brackets.
+/// Returns the active option of a sysfs list, which the kernel puts in brackets.
 pub(super) fn chosen(text: &str) -> Option<String> {
     let (_, rest) = text.split_once('[')?;
     rest.split_once(']').map(|(chosen, _)| chosen.to_owned())
@@ -88,7 +88,7 @@ pub(super) fn virtualisation(root: &Root) -> Option<String> {
     match root.text("sys/hypervisor/type") {
         Some(name) => Some(name),
         None if has_flag && !product.is_empty() => Some(product),
-        None => has_flag.then(|| "a hypervisor that does not say its name".to_owned()),
+        None => has_flag.then(|| "unknown hypervisor".to_owned()),
     }
 }
 
@@ -96,7 +96,7 @@ pub(super) fn load(root: &Root) -> Option<f64> {
     root.text("proc/loadavg")?.split_whitespace().next()?.parse().ok()
 }
 
-/// The tightest of the control groups that this process is in.
+/// Returns the tightest limits of this process's cgroup and its ancestors.
 pub(super) fn limits(root: &Root) -> Limits {
     let groups = root.text("proc/self/cgroup").unwrap_or_default();
     let path = groups.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or_default().to_owned();
@@ -117,7 +117,7 @@ pub(super) fn limits(root: &Root) -> Limits {
     }
 }
 
-/// `QUOTA PERIOD`, or `max PERIOD` for none.
+/// Parses `cpu.max`: `QUOTA PERIOD`, or `max PERIOD` for no limit.
 fn cpus_of(text: &str) -> Option<f64> {
     let (quota, period) = text.split_once(' ')?;
     let (quota, period): (f64, f64) = (quota.parse().ok()?, period.parse().ok()?);
@@ -130,7 +130,7 @@ fn open_files(root: &Root) -> Option<u64> {
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// The first line: user, nice, system, idle, iowait, irq, softirq, steal.
+/// Parses the first line of /proc/stat: user, nice, system, idle, iowait, irq, softirq, steal.
 pub(super) fn cpu_times(stat: &str) -> Option<CpuTimes> {
     let line = stat.lines().find_map(|line| line.strip_prefix("cpu "))?;
     let ticks: Vec<u64> = line.split_whitespace().map_while(|it| it.parse().ok()).take(8).collect();

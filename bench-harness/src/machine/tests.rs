@@ -1,6 +1,6 @@
 use super::*;
 
-/// A machine made of files, gone when dropped.
+/// A temporary directory with fake /proc and /sys files, removed on drop.
 pub(crate) struct Fixture(pub(crate) Root);
 
 impl Fixture {
@@ -22,7 +22,7 @@ impl Drop for Fixture {
     }
 }
 
-/// A server of one socket, two cores of two threads, an NVMe disk with a partition.
+/// A server with one socket, two cores of two threads each, and a partitioned NVMe disk.
 pub(crate) const SERVER: &[(&str, &str)] = &[
     ("etc/machine-id", "0123456789abcdef0123456789abcdef\n"),
     ("proc/sys/kernel/osrelease", "6.12.1\n"),
@@ -103,7 +103,7 @@ fn a_server_is_described() {
     assert_eq!(facts.limits, limits);
     let disk = facts.disk.clone().unwrap();
     assert_eq!((disk.mount.as_str(), disk.filesystem.as_str()), ("/data here", "xfs"));
-    assert_eq!(disk.options, "rw,noatime,discard", "of the mount and of the file system");
+    assert_eq!(disk.options, "rw,noatime,discard", "mount options and superblock options are merged");
     assert_eq!((disk.cache.as_deref(), disk.model.as_deref()), (Some("write back"), Some("A DISK 2000")));
     assert_eq!((disk.scheduler.as_deref(), disk.is_rotational), (Some("none"), Some(false)));
     assert_eq!((disk.size_bytes, disk.physical_block_bytes), (Some(1 << 20), Some(4096)));
@@ -112,7 +112,7 @@ fn a_server_is_described() {
     assert_eq!(facts.id.as_ref().map(String::len), Some(16));
     assert!(
         !facts.id.clone().unwrap().contains("0123456789abcdef"),
-        "the machine's own id stays in the machine"
+        "the raw machine ID must not appear in results"
     );
     assert!(facts.is_known());
     assert!(

@@ -1,4 +1,5 @@
-//! A Kafka driver's file: client settings by Kafka's names, in block texts of `key=value` lines.
+//! Applies an OMB Kafka driver file, which has Kafka client settings as `key=value` lines in YAML block
+//! scalars.
 
 use std::str::FromStr;
 
@@ -6,12 +7,12 @@ use super::{Converted, yaml};
 use crate::toml_file::Problem;
 use yaml::Entry;
 
-/// What the benchmark's Java client does if the driver does not say.
+/// The Java client's defaults, used for settings that the driver omits.
 const LINGER_MS: f64 = 0.0;
 const BATCH_BYTES: u32 = 16_384;
 const IN_FLIGHT: u32 = 5;
 
-/// Settings of clients that say how they reach a broker or what classes they are made of: nothing of the load.
+/// Client settings that do not affect the load, and are ignored without a message.
 const SILENT: &[&str] =
     &["key.serializer", "value.serializer", "key.deserializer", "value.deserializer", "client.id"];
 
@@ -59,7 +60,7 @@ impl File<'_> {
                     self.client_setting(entry, key, value)?;
                 }
             }
-            other => self.converted.notes.push(format!("the driver's `{other}` is left out")),
+            other => self.converted.notes.push(format!("the driver's `{other}` is ignored")),
         }
         Ok(())
     }
@@ -94,15 +95,16 @@ impl File<'_> {
                 self.converted.workload.consume.max_wait_ms = self.read(entry, key, value)?;
             }
             "bootstrap.servers" => {
-                self.converted.notes.push(format!("bootstrap.servers {value}: give it with --bootstrap"));
+                self.converted.notes.push(format!("bootstrap.servers {value}: pass it with --bootstrap"));
             }
             _ if SILENT.contains(&key) => {}
-            _ => self.converted.notes.push(format!("{}: `{key}={value}` is left out", entry.key)),
+            _ => self.converted.notes.push(format!("{}: `{key}={value}` is ignored", entry.key)),
         }
         Ok(())
     }
 
-    /// Kafka: idempotence is on unless said otherwise, and falls away where acks or requests in flight forbid it.
+    /// Kafka: idempotence is enabled by default, but is disabled if `acks` or the in-flight limit conflict
+    /// with it.
     fn settle_idempotence(&mut self) {
         let produce = &mut self.converted.workload.produce;
         produce.idempotent &= produce.acks == -1 && produce.in_flight <= IN_FLIGHT;
@@ -110,7 +112,7 @@ impl File<'_> {
 
     fn read<N: FromStr>(&self, entry: &Entry, key: &str, value: &str) -> Result<N, Problem> {
         let name = if key.is_empty() { entry.key.as_str() } else { key };
-        value.parse().map_err(|_| self.problem(entry, format!("`{name}`: `{value}` is not understood")))
+        value.parse().map_err(|_| self.problem(entry, format!("`{name}`: invalid value `{value}`")))
     }
 
     fn problem(&self, entry: &Entry, message: String) -> Problem {

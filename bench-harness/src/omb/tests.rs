@@ -75,9 +75,9 @@ fn a_driver_adds_what_its_client_does() {
     assert_eq!((workload.topics.replication_factor, workload.consume.min_bytes), (3, 7));
     let config: Vec<_> = workload.topics.config.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
     assert_eq!(config, [("flush.messages", "1"), ("min.insync.replicas", "2")]);
-    assert!(notes.contains(&"producerConfig: `buffer.memory=1` is left out".to_owned()), "{notes:?}");
+    assert!(notes.contains(&"producerConfig: `buffer.memory=1` is ignored".to_owned()), "{notes:?}");
     assert!(
-        notes.contains(&"bootstrap.servers localhost:9092: give it with --bootstrap".to_owned()),
+        notes.contains(&"bootstrap.servers localhost:9092: pass it with --bootstrap".to_owned()),
         "{notes:?}"
     );
 
@@ -102,20 +102,20 @@ fn what_is_not_understood_is_refused_with_its_line() {
         let found = refused(&WORKLOAD.replace(from, to));
         assert_eq!(found, expected, "{to}");
     };
-    check("topics: 2", "topics: two", "w.yaml:7:1: `topics`: `two` is not a number that fits");
+    check("topics: 2", "topics: two", "w.yaml:7:1: `topics`: `two` is not a valid number for this setting");
     check("topics: 2", "topic: 2", "w.yaml:7:1: unknown setting `topic`; did you mean `topics`?");
     check("topics: 2", "topics: 2\ntopics: 3", "w.yaml:8:1: `topics` is given twice");
-    check("topics: 2", "topics: [2]", "w.yaml:7:1: lists, mappings, anchors and tags are not read");
-    check("topics: 2", "topics:\n  - 2", "w.yaml:8:1: indented lines belong to a block text (`key: |`) only");
+    check("topics: 2", "topics: [2]", "w.yaml:7:1: lists, mappings, anchors and tags are not supported");
+    check("topics: 2", "topics:\n  - 2", "w.yaml:8:1: indented lines are supported only in a block scalar (`key: |`)");
     check("topics: 2", "topics", "w.yaml:7:1: `topics` is not `key: value`");
     check("testDurationMinutes: 15", "", "w.yaml:1:1: `testDurationMinutes` is missing");
-    assert_eq!(refused(DRIVER), "w.yaml:2:1: this is a driver's file: give it with --driver");
+    assert_eq!(refused(DRIVER), "w.yaml:2:1: this is a driver file; pass it with --driver");
     let pulsar = DRIVER.replace("driver.kafka.Kafka", "driver.pulsar.Pulsar");
     let error = driver::apply("d.yaml", &pulsar, &mut converted(WORKLOAD)).unwrap_err().to_string();
     assert!(error.starts_with("d.yaml:2:1: ") && error.ends_with("is not a Kafka driver"), "{error}");
     let acks = DRIVER.replace("acks=all", "acks=some");
     let error = driver::apply("d.yaml", &acks, &mut converted(WORKLOAD)).unwrap_err().to_string();
-    assert_eq!(error, "d.yaml:13:1: `acks`: `some` is not understood");
+    assert_eq!(error, "d.yaml:13:1: `acks`: invalid value `some`");
 }
 
 #[test]

@@ -1,6 +1,6 @@
-//! The YAML that the OpenMessaging Benchmark's files are written in: one flat mapping of scalars and block texts.
+//! Parses the YAML subset that OMB files use: one flat mapping of scalars and block scalars.
 //!
-//! Anything beyond that is refused with its line: a reader that guesses would make another workload of it.
+//! Anything else is rejected with its line number, because guessing could silently change the workload.
 
 use crate::toml_file::Problem;
 
@@ -27,10 +27,10 @@ pub(super) fn parse(path: &str, text: &str) -> Result<Vec<Entry>, Problem> {
             break;
         }
         if line.starts_with([' ', '\t']) {
-            return Err(problem(number, "indented lines belong to a block text (`key: |`) only".into()));
+            return Err(problem(number, "indented lines are supported only in a block scalar (`key: |`)".into()));
         }
         if line.starts_with(['-', '[', '{', '%', '&', '*', '!']) {
-            return Err(problem(number, "only lines of `key: value` are read".into()));
+            return Err(problem(number, "only `key: value` lines are supported".into()));
         }
         let Some((key, rest)) = split(line) else {
             return Err(problem(number, format!("`{line}` is not `key: value`")));
@@ -50,7 +50,7 @@ pub(super) fn parse(path: &str, text: &str) -> Result<Vec<Entry>, Problem> {
     Ok(entries)
 }
 
-/// A colon ends a key if a space or nothing follows.
+/// Splits a line at the first colon that is followed by white space or the end of the line.
 fn split(line: &str) -> Option<(&str, &str)> {
     let at = line.match_indices(':').map(|(at, _)| at).find(|at| {
         let rest = &line[at + 1..];
@@ -64,15 +64,15 @@ fn scalar(text: &str) -> Result<String, String> {
     match text.chars().next() {
         Some(quote @ ('"' | '\'')) => {
             let inner = &text[1..];
-            let Some(end) = inner.find(quote) else { return Err("a quotation mark is not closed".into()) };
+            let Some(end) = inner.find(quote) else { return Err("unterminated quoted string".into()) };
             let after = inner[end + 1..].trim_start();
             let is_end = after.is_empty() || after.starts_with('#');
             if !is_end || inner[..end].contains('\\') {
-                return Err("quotation marks or backslashes inside a quoted text are not read".into());
+                return Err("quotes and backslashes inside a quoted string are not supported".into());
             }
             Ok(inner[..end].to_owned())
         }
-        Some('[' | '{' | '&' | '*' | '!') => Err("lists, mappings, anchors and tags are not read".into()),
+        Some('[' | '{' | '&' | '*' | '!') => Err("lists, mappings, anchors and tags are not supported".into()),
         _ => {
             let end = text.find(" #").unwrap_or(text.len());
             let plain = if text.starts_with('#') { "" } else { text[..end].trim_end() };
@@ -81,11 +81,11 @@ fn scalar(text: &str) -> Result<String, String> {
     }
 }
 
-/// The lines that are further in, without what they are further in by; and how many they are.
+/// Parses a block scalar. Returns its text without the indentation, and the number of lines consumed.
 fn block(indicator: &str, lines: &[&str]) -> Result<(String, usize), String> {
     let indicator = indicator.split(" #").next().unwrap_or_default().trim_end();
     if !matches!(indicator, "|" | "|-" | "|+" | ">" | ">-" | ">+") {
-        return Err(format!("`{indicator}` is not a block text's beginning that is read"));
+        return Err(format!("unsupported block scalar indicator `{indicator}`"));
     }
     let used = lines
         .iter()

@@ -1,4 +1,4 @@
-//! What a sweep over partition counts found: every run, and the medians of each target and count.
+//! The results of a partition sweep: every run, and the medians per target and partition count.
 
 use std::fmt::Write as _;
 
@@ -11,17 +11,17 @@ use crate::result::{Outcome, RunResult, TargetFacts};
 use crate::workload::Workload;
 
 pub(crate) const KIND: &str = "partitions";
-/// Stands for a target's label, which cannot contain a space.
+/// The label of the baseline. It cannot clash with a target's label, which has no spaces.
 pub(crate) const BARE_DISK: &str = "bare disk";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Findings {
     /// All rounds were run.
     pub(crate) complete: bool,
-    /// Of the paced runs, apart from the number of topics and partitions.
+    /// The workload of the fixed-rate runs; the topic and partition counts vary.
     pub(crate) workload: Workload,
     pub(crate) targets: Vec<TargetFacts>,
-    /// Why the bare disk is missing, from some point on.
+    /// The error that stopped the bare-disk measurements.
     pub(crate) floor_error: Option<String>,
     pub(crate) points: Vec<Point>,
     pub(crate) samples: Vec<Sample>,
@@ -32,7 +32,7 @@ pub(crate) struct Findings {
 pub(crate) enum Pace {
     /// At the workload's rate.
     Paced,
-    /// As fast as records are taken.
+    /// At maximum throughput.
     Peak,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Sample {
     pub(crate) round: u32,
     /// The run's full result, relative to this file.
     pub(crate) file: Option<String>,
-    /// With a measurement: how late the generator was. Without: why the run is not counted.
+    /// With a measurement, how far the load generator lagged. Without one, why the run is not counted.
     pub(crate) trouble: Option<String>,
     pub(crate) measurement: Option<Measurement>,
 }
@@ -67,7 +67,7 @@ pub(crate) struct Point {
     pub(crate) pace: Pace,
     pub(crate) runs: usize,
     pub(crate) counted: usize,
-    /// Counted runs in which the generator was late.
+    /// Counted runs in which the load generator lagged.
     pub(crate) late: usize,
     pub(crate) acked_per_s: Option<Figure>,
     pub(crate) ack_p50_us: Option<Figure>,
@@ -86,8 +86,9 @@ impl Pace {
 }
 
 impl Measurement {
-    /// None if the run is not counted. A late generator only adds latency, and the faster a broker, the less
-    /// lateness invalidates a run: dropping those runs would leave only a fast broker's worst ones.
+    /// Returns `None` if the run is not counted. Runs that are invalid only because of generator lag do
+    /// count: lag only adds latency, and a faster broker tolerates less of it, so dropping them would keep
+    /// only a fast broker's worst runs.
     pub(super) fn of_run(result: &RunResult) -> Option<Self> {
         let is_counted = match result.outcome {
             Outcome::Valid => true,
@@ -151,7 +152,7 @@ impl Findings {
         }
     }
 
-    /// The medians, for a terminal.
+    /// Formats the medians as a plain-text table.
     pub(super) fn summary(&self) -> String {
         let mut text = format!(
             "{:>10} {:<6}{:<20}{:>10}{:>10}{:>10}{:>12}  runs\n",

@@ -1,4 +1,4 @@
-//! The sweep, with a fake broker and a generator whose results are known.
+//! Tests of the partition sweep, with a fake broker and a fake load generator.
 
 use super::*;
 use crate::load::Observer;
@@ -30,7 +30,7 @@ fn workload() -> Workload {
     crate::workload::load("partitions-1k").unwrap()
 }
 
-/// The findings as they are read from the file.
+/// Runs a sweep and returns the result as read back from its file.
 fn sweep(targets: &[Target], steps: &[Step], load: &mut Load<'_>) -> Findings {
     let session = Session::of_test(&scratch("partitions"));
     Sweep::new(&session, targets, Limits::default(), workload(), false).run(steps, load).unwrap();

@@ -1,9 +1,9 @@
 //! Buffers for direct I/O.
 
-/// Of every file system and device that matters, or a multiple of theirs.
+/// A multiple of the direct I/O alignment of all common file systems and devices.
 pub(super) const BLOCK_BYTES: usize = 4096;
 
-/// Memory that begins at a block's border: a part of a larger piece of it.
+/// A block-aligned buffer within a larger allocation.
 pub(super) struct Aligned {
     memory: Vec<u8>,
     from: usize,
@@ -25,7 +25,7 @@ impl Aligned {
         &mut self.memory[self.from..self.from + self.len]
     }
 
-    /// With what looks random, so that no layer below can squeeze or skip it.
+    /// Fills the buffer with pseudo-random bytes, so that no lower layer can compress or skip them.
     pub(super) fn fill(&mut self, seed: u64) {
         let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
         for word in self.bytes_mut().chunks_exact_mut(8) {

@@ -1,4 +1,4 @@
-//! Writes by a bare io_uring loop: what the disk itself gives.
+//! `raw disk`: measures direct I/O writes with a bare io_uring loop.
 #![allow(
     unsafe_code,
     reason = "the kernel reads from buffers that outlive the call; the proof is beside each use"
@@ -26,34 +26,34 @@ use crate::failure::Failure;
   millstream-bench raw disk /var/lib/kafka
   millstream-bench raw disk /mnt/nvme --sizes 4096,1048576 --depths 1,32 --seconds 10 --output disk.json")]
 pub(crate) struct Args {
-    /// A folder on the disk to look at; a file in it is made and deleted
+    /// A directory on the disk to measure; a temporary file is created in it
     #[arg(default_value = ".")]
     folder: PathBuf,
-    /// Bytes of a write, multiples of 4096
+    /// Write sizes in bytes, multiples of 4096
     #[arg(long, value_delimiter = ',', default_value = "4096,16384,65536,1048576", value_name = "BYTES,...")]
     sizes: Vec<usize>,
-    /// Writes under way at once
+    /// Queue depths: writes in flight at once
     #[arg(long, value_delimiter = ',', default_value = "1,4,16", value_name = "N,...")]
     depths: Vec<usize>,
-    /// Each case
+    /// Duration of each case, in seconds
     #[arg(long, default_value_t = 2.0)]
     seconds: f64,
-    /// Of the file. A case that writes into new space ends when it is full
+    /// Size of the file. An appending case stops when the file reaches it
     #[arg(long, default_value_t = 256, value_name = "MIB")]
     file_mib: u64,
-    /// Results as JSON
+    /// Write the results to this file as JSON
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
 
-/// One case.
+/// One combination of parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 struct Case {
     bytes: usize,
     depth: usize,
-    /// Each write is answered when the device has flushed it (RWF_DSYNC).
+    /// Each write completes only once it is durable (`RWF_DSYNC`).
     dsync: bool,
-    /// Into space that was written before; else the file grows.
+    /// Whether to overwrite written blocks rather than append.
     prewritten: bool,
 }
 
@@ -63,7 +63,7 @@ struct Row {
     case: Case,
     #[serde(flatten)]
     times: Times,
-    /// The kernel knew the buffers beforehand: it does if this process may lock as much memory.
+    /// Whether the buffers were registered with io_uring, which needs a sufficient `RLIMIT_MEMLOCK`.
     registered: bool,
     per_s: f64,
     mib_per_s: f64,
@@ -100,14 +100,14 @@ fn check(args: &Args) -> Result<(), Failure> {
     };
     if let Some(bytes) = args.sizes.iter().find(is_odd) {
         let why =
-            format!("--sizes {bytes}: a multiple of {BLOCK_BYTES} is asked, and no more than --file-mib");
+            format!("--sizes {bytes}: must be a multiple of {BLOCK_BYTES} and no larger than --file-mib");
         return Err(Failure::usage(why));
     }
     if let Some(depth) = args.depths.iter().find(|depth| !(1..=DEPTH_MAX).contains(*depth)) {
-        return Err(Failure::usage(format!("--depths {depth}: 1 to {DEPTH_MAX} is asked")));
+        return Err(Failure::usage(format!("--depths {depth}: must be 1 to {DEPTH_MAX}")));
     }
     if !(0.01..=3600.0).contains(&args.seconds) {
-        return Err(Failure::usage(format!("--seconds {}: 0.01 to 3600 is asked", args.seconds)));
+        return Err(Failure::usage(format!("--seconds {}: must be 0.01 to 3600", args.seconds)));
     }
     Ok(())
 }
@@ -158,7 +158,7 @@ impl Probe<'_> {
         unsafe { ring.submitter().register_buffers(buffers) }
     }
 
-    /// With something that no device makes short work of.
+    /// Prewrites the file with incompressible data.
     fn fill(&self, file: &File) -> io::Result<()> {
         let mut block = Aligned::new(1 << 20);
         for at in (0..self.bytes).step_by(1 << 20) {
@@ -170,7 +170,7 @@ impl Probe<'_> {
     }
 }
 
-/// Makes buffers known to the kernel.
+/// A function that registers buffers with io_uring.
 type Register = fn(&IoUring, &[libc::iovec]) -> io::Result<()>;
 
 /// A ring and the buffers that it writes from.
@@ -181,7 +181,7 @@ struct Loop<'f> {
     began: Vec<Instant>,
     idle: Vec<usize>,
     registered: bool,
-    /// The ring has its descriptor registered.
+    /// Must outlive the ring, which has its descriptor registered.
     _file: &'f File,
 }
 
@@ -202,7 +202,7 @@ impl<'f> Loop<'f> {
             .collect();
         let registered = match register(&ring, &vectors) {
             Ok(()) => true,
-            // More than an ordinary user may lock.
+            // The buffers exceed `RLIMIT_MEMLOCK`.
             Err(error) if error.kind() == io::ErrorKind::OutOfMemory => false,
             Err(error) => return Err(error),
         };
@@ -210,7 +210,7 @@ impl<'f> Loop<'f> {
         Ok(Self { case, ring, buffers, began, idle, registered, _file: file })
     }
 
-    /// One write after the other from the file's beginning to its end, and, in written space, over again.
+    /// Writes the file sequentially, wrapping around if it is prewritten.
     fn run(&mut self, file_bytes: u64, time: Duration) -> io::Result<(Histogram<u64>, Duration)> {
         let mut times = histogram();
         let (size, prewritten) = (self.case.bytes as u64, self.case.prewritten);
@@ -232,7 +232,7 @@ impl<'f> Loop<'f> {
                 match completion.result() {
                     result if result < 0 => return Err(io::Error::from_raw_os_error(-result)),
                     result if result as usize != self.case.bytes => {
-                        return Err(io::Error::other(format!("{result} bytes were written at once")));
+                        return Err(io::Error::other(format!("short write of {result} bytes")));
                     }
                     _ => {}
                 }
@@ -254,7 +254,7 @@ impl<'f> Loop<'f> {
         };
         let write = write.user_data(slot as u64);
         self.began[slot] = Instant::now();
-        // SAFETY: the buffer lives as long as the ring, and nothing writes into it any more.
+        // SAFETY: the buffer lives as long as the ring and is never modified again.
         unsafe { self.ring.submission().push(&write) }.map_err(io::Error::other)
     }
 }
@@ -277,8 +277,8 @@ impl Row {
 const TITLE: &str = "     KiB  depth    how    space     p50 us     p99 us   p99.9 us     max us      op/s    MiB/s \
                      CPU us/op";
 
-const NOT_REGISTERED: &str = "The buffers could not be registered with the kernel, which costs some CPU: this process may not \
-                              lock as much memory (ulimit -l).";
+const NOT_REGISTERED: &str = "The buffers could not be registered with io_uring, which costs some CPU time. Raise the \
+     locked-memory limit (ulimit -l).";
 
 fn cpu_us() -> u64 {
     let time = clock_gettime(ClockId::ProcessCPUTime);
@@ -342,7 +342,7 @@ mod tests {
 
     #[test]
     fn writes_are_counted_and_new_space_is_not_written_twice() {
-        // Under target/: some systems have a /tmp in memory, which knows no direct writes.
+        // Use target/, because /tmp may be a tmpfs without direct I/O.
         let folder = std::env::current_exe().unwrap().parent().unwrap().to_owned();
         let path = folder.join(format!("raw-disk-{}.probe", std::process::id()));
         for (prewritten, dsync) in [(true, true), (false, false)] {
@@ -352,7 +352,7 @@ mod tests {
             assert_eq!(fs::metadata(&path).unwrap().len(), 1 << 20);
             fs::remove_file(&path).unwrap();
             assert!(prewritten || row.times.count == 16, "{row:?}");
-            // Little's law: as many are under way as come in a second times how long one takes.
+            // Little's law: operations in flight = throughput × mean latency.
             let mean_us = case.depth as f64 / row.per_s * 1e6;
             assert!(row.times.p50_us > mean_us / 1000.0 && row.times.max_us > mean_us / 2.0, "{row:?}");
         }

@@ -1,4 +1,4 @@
-//! Requests that come back as they are, by a bare io_uring loop on either side: what the network itself gives.
+//! `raw echo`: measures TCP round trips with a bare io_uring loop on each side.
 #![allow(unsafe_code, reason = "the kernel uses buffers that outlive the call; the proof is beside each use")]
 
 use std::collections::VecDeque;
@@ -24,33 +24,33 @@ use crate::failure::Failure;
 #[command(after_help = "Examples:
   millstream-bench raw echo
   millstream-bench raw echo --sizes 100,1024 --connections 1,64 --depths 1,16 --output echo.json
-  millstream-bench raw echo --serve 0.0.0.0:7000                    on one machine
-  millstream-bench raw echo --connect 192.0.2.1:7000                on another")]
+  millstream-bench raw echo --serve 0.0.0.0:7000                    on the server
+  millstream-bench raw echo --connect 192.0.2.1:7000                on the client")]
 pub(crate) struct Args {
-    /// Bytes of a request
+    /// Request sizes in bytes
     #[arg(long, value_delimiter = ',', default_value = "100,1024,16384", value_name = "BYTES,...")]
     sizes: Vec<usize>,
-    /// Connections at once
+    /// Numbers of concurrent connections
     #[arg(long, value_delimiter = ',', default_value = "1,16,64", value_name = "N,...")]
     connections: Vec<usize>,
-    /// Requests of a connection under way at once
+    /// Requests in flight per connection
     #[arg(long, value_delimiter = ',', default_value = "1,16", value_name = "N,...")]
     depths: Vec<usize>,
-    /// Each case
+    /// Duration of each case, in seconds
     #[arg(long, default_value_t = 2.0)]
     seconds: f64,
-    /// Only serve, for a client on another machine; ends when it is stopped
+    /// Run only the server, until it is stopped, for a client on another host
     #[arg(long, value_name = "ADDRESS:PORT", conflicts_with = "connect")]
     serve: Option<String>,
-    /// Only ask what serves there; without this, both sides run here, over the loopback
+    /// Run only the client, against this server; by default both sides run here over loopback
     #[arg(long, value_name = "HOST:PORT")]
     connect: Option<String>,
-    /// Results as JSON
+    /// Write the results to this file as JSON
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
 
-/// One case.
+/// One combination of parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 struct Case {
     bytes: usize,
@@ -65,10 +65,10 @@ struct Row {
     #[serde(flatten)]
     times: Times,
     per_s: f64,
-    /// Each way.
+    /// In each direction.
     mib_per_s: f64,
     client_cpu_us: f64,
-    /// None if it is another machine's.
+    /// `None` if the server runs on another host.
     server_cpu_us: Option<f64>,
 }
 
@@ -103,16 +103,16 @@ fn check(args: &Args) -> Result<(), Failure> {
         ("--depths", &args.depths, DEPTH_MAX),
     ] {
         if let Some(value) = values.iter().find(|value| !(1..=most).contains(*value)) {
-            return Err(Failure::usage(format!("{option} {value}: 1 to {most} is asked")));
+            return Err(Failure::usage(format!("{option} {value}: must be 1 to {most}")));
         }
     }
     let under_way = args.sizes.iter().max().zip(args.depths.iter().max());
     if under_way.is_some_and(|(bytes, depth)| bytes * depth > UNDER_WAY_BYTES_MAX) {
-        return Err(Failure::usage("--sizes and --depths: too much of one connection under way at once"));
+        return Err(Failure::usage("--sizes and --depths: too many bytes in flight per connection; reduce one of them"));
     }
     match (0.01..=3600.0).contains(&args.seconds) {
         true => Ok(()),
-        false => Err(Failure::usage(format!("--seconds {}: 0.01 to 3600 is asked", args.seconds))),
+        false => Err(Failure::usage(format!("--seconds {}: must be 0.01 to 3600", args.seconds))),
     }
 }
 
@@ -126,28 +126,29 @@ fn cases(args: &Args) -> Vec<Case> {
     cases
 }
 
-/// Both sides on this machine, a thread each.
+/// Runs the client and the server on this host, on one thread each.
 fn on_loopback(case: Case, time: Duration) -> io::Result<Row> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let address = listener.local_addr()?.to_string();
     let server = thread::Builder::new().name("echo-server".into());
     let server = server.spawn(move || serve(&listener, Some(case.connections)))?;
-    // If this fails, the server is left waiting: the program ends then.
+    // If the client fails, the server thread stays blocked until the program exits.
     let asked = ask(&address, case, time)?;
-    let served_us = server.join().map_err(|_| io::Error::other("the server has failed"))??;
+    let served_us = server.join().map_err(|_| io::Error::other("the echo server thread panicked"))??;
     Ok(asked.row(case, Some(served_us)))
 }
 
-/// Answers until `connections` of them have come and gone, for ever if it does not say. Returns the CPU time.
+/// Echoes until `connections` connections have closed, or forever if that is `None`. Returns the CPU time in
+/// microseconds.
 fn serve(listener: &TcpListener, connections: Option<usize>) -> io::Result<u64> {
     let mut ring = ring()?;
-    // If this ends early, the kernel may go on using their buffers: then they stay.
+    // On an early return the buffers are leaked, because the kernel may still use them.
     let mut peers: ManuallyDrop<Vec<Option<Peer>>> = ManuallyDrop::default();
     let (mut accepted, mut open) = (0, 0);
     let accept =
         opcode::Accept::new(types::Fd(listener.as_raw_fd()), std::ptr::null_mut(), std::ptr::null_mut());
     let accept = accept.build().user_data(ACCEPT);
-    // SAFETY: no memory is given, and the listener outlives the ring.
+    // SAFETY: the entry references no memory, and the listener outlives the ring.
     unsafe { push(&mut ring, &accept)? };
     while connections.is_none_or(|connections| accepted < connections || open > 0) {
         ring.submit_and_wait(1)?;
@@ -158,7 +159,7 @@ fn serve(listener: &TcpListener, connections: Option<usize>) -> io::Result<u64> 
                 if result < 0 {
                     return Err(io::Error::from_raw_os_error(-result));
                 }
-                // SAFETY: the kernel has just made it, and nobody else knows it.
+                // SAFETY: the kernel just returned this descriptor, and nothing else owns it.
                 let stream = TcpStream::from(unsafe { OwnedFd::from_raw_fd(result) });
                 (accepted, open) = (accepted + 1, open + 1);
                 let slot = peers.iter().position(Option::is_none).unwrap_or(peers.len());
@@ -173,8 +174,8 @@ fn serve(listener: &TcpListener, connections: Option<usize>) -> io::Result<u64> 
                 continue;
             }
             let slot = (completion.user_data() >> 1) as usize;
-            let peer = peers[slot].as_mut().expect("a slot is emptied when nothing of it is under way");
-            // One operation of a peer at a time, so that the next may follow at once.
+            let peer = peers[slot].as_mut().expect("a slot is freed only when it has no operation in flight");
+            // A peer has one operation in flight at a time, so the next one can be submitted immediately.
             let goes_on = match (completion.user_data() & 1 == SEND, result) {
                 (_, ..=0) => false,
                 (false, received) => peer.send(&mut ring, slot, 0..received as usize).map(|()| true)?,
@@ -190,11 +191,11 @@ fn serve(listener: &TcpListener, connections: Option<usize>) -> io::Result<u64> 
     Ok(cpu_us(ClockId::ThreadCPUTime))
 }
 
-/// A connection as the server has it: what is received goes back, then more is received.
+/// The server side of a connection, which alternates between receiving and sending back.
 struct Peer {
     stream: TcpStream,
     buffer: Vec<u8>,
-    /// Of the buffer, still to be sent.
+    /// The part of `buffer` that remains to be sent.
     rest: std::ops::Range<usize>,
 }
 
@@ -230,7 +231,7 @@ impl Peer {
     }
 }
 
-/// What a client has seen.
+/// The client's measurements.
 struct Asked {
     times: Histogram<u64>,
     elapsed: Duration,
@@ -251,12 +252,12 @@ impl Asked {
     }
 }
 
-/// Every connection keeps `depth` requests under way, for so long.
+/// Runs the client for `time`, keeping `depth` requests in flight on every connection.
 fn ask(address: &str, case: Case, time: Duration) -> io::Result<Asked> {
     let mut ring = ring()?;
     let outgoing: Rc<[u8]> = vec![0x5a; case.bytes * case.depth].into();
     let callers = (0..case.connections).map(|_| Caller::new(address, case, outgoing.clone()));
-    // If this ends early, the kernel may go on using their buffers: then they stay.
+    // On an early return the buffers are leaked, because the kernel may still use them.
     let mut callers = ManuallyDrop::new(callers.collect::<io::Result<Vec<_>>>()?);
     let (start, cpu) = (Instant::now(), cpu_us(ClockId::ThreadCPUTime));
     let mut times = histogram();
@@ -265,7 +266,7 @@ fn ask(address: &str, case: Case, time: Duration) -> io::Result<Asked> {
         caller.add_requests(case.depth, start);
         caller.send(&mut ring, slot)?;
     }
-    // What is under way when the time is over is waited for, so that nothing is torn off.
+    // After the time is up, wait for the requests in flight, so that none is abandoned.
     let mut under_way = case.connections * case.depth;
     let mut elapsed = Duration::ZERO;
     while under_way > 0 {
@@ -296,10 +297,10 @@ fn ask(address: &str, case: Case, time: Duration) -> io::Result<Asked> {
         elapsed = start.elapsed();
     }
     let cpu_us = cpu_us(ClockId::ThreadCPUTime) - cpu;
-    // Order: what still waits to receive, or was not said to be sent, ends before its buffer goes.
+    // Order: pending receives and sends must complete before their buffers are dropped.
     let mut waiting = callers.len() + callers.iter().filter(|caller| caller.is_sending).count();
     for caller in callers.iter() {
-        // The other side may have gone already.
+        // The peer may have closed the connection already.
         let _ = caller.stream.shutdown(std::net::Shutdown::Both);
     }
     while waiting > 0 {
@@ -310,18 +311,18 @@ fn ask(address: &str, case: Case, time: Duration) -> io::Result<Asked> {
     Ok(Asked { times, elapsed, cpu_us })
 }
 
-/// A connection as the client has it: one send and one receive under way at a time.
+/// The client side of a connection, with at most one send and one receive in flight.
 struct Caller {
     stream: TcpStream,
     request_bytes: usize,
-    /// As many requests as can be under way; those of all connections are alike.
+    /// Enough bytes for the maximum number of requests in flight, shared by all connections.
     outgoing: Rc<[u8]>,
     incoming: Vec<u8>,
-    /// When the requests under way were made, the oldest first.
+    /// The start times of the requests in flight, oldest first.
     asked_at: VecDeque<Instant>,
     unsent_bytes: usize,
     is_sending: bool,
-    /// Of an answer that is not whole yet.
+    /// The bytes received of an incomplete response.
     partial_bytes: usize,
 }
 
@@ -346,7 +347,8 @@ impl Caller {
         self.unsent_bytes += count * self.request_bytes;
     }
 
-    /// All there is, if nothing is being sent. Requests are all alike, so the first bytes will do for any.
+    /// Sends all unsent bytes, unless a send is in flight. All requests are identical, so any prefix of
+    /// `outgoing` will do.
     fn send(&mut self, ring: &mut IoUring, slot: usize) -> io::Result<()> {
         if self.is_sending || self.unsent_bytes == 0 {
             return Ok(());
@@ -355,7 +357,7 @@ impl Caller {
         let part = &self.outgoing[..self.unsent_bytes];
         let send = opcode::Send::new(types::Fd(self.stream.as_raw_fd()), part.as_ptr(), part.len() as u32);
         let send = send.flags(libc::MSG_NOSIGNAL).build().user_data((slot as u64) << 1 | SEND);
-        // SAFETY: the buffer is never written to, and stays until the ring has nothing under way.
+        // SAFETY: the buffer is never modified, and is kept until the ring has no operation in flight.
         unsafe { push(ring, &send) }
     }
 
@@ -367,11 +369,11 @@ impl Caller {
     fn receive(&mut self, ring: &mut IoUring, slot: usize) -> io::Result<()> {
         let (buffer, len) = (self.incoming.as_mut_ptr(), self.incoming.len() as u32);
         let receive = opcode::Recv::new(types::Fd(self.stream.as_raw_fd()), buffer, len);
-        // SAFETY: nobody looks into the buffer, and it stays until the ring has nothing under way.
+        // SAFETY: the buffer is never read, and is kept until the ring has no operation in flight.
         unsafe { push(ring, &receive.build().user_data((slot as u64) << 1 | RECEIVE)) }
     }
 
-    /// How many answers that makes whole.
+    /// Accounts for received bytes. Returns the number of responses that they complete.
     fn received(&mut self, bytes: usize, now: Instant, times: &mut Histogram<u64>) -> usize {
         self.partial_bytes += bytes;
         let answered = self.partial_bytes / self.request_bytes;
@@ -390,7 +392,7 @@ fn ring() -> io::Result<IoUring> {
     builder.build(RING_ENTRIES)
 }
 
-/// Hands what is queued to the kernel if there is no room.
+/// Pushes an entry, first submitting the queue if it is full.
 ///
 /// # Safety
 /// As for [`squeue::SubmissionQueue::push`]: what the entry points to is valid until it completes.
@@ -398,7 +400,7 @@ unsafe fn push(ring: &mut IoUring, entry: &squeue::Entry) -> io::Result<()> {
     if ring.submission().is_full() {
         ring.submit()?;
     }
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe { ring.submission().push(entry) }.map_err(io::Error::other)
 }
 
@@ -423,7 +425,7 @@ fn cpu_us(clock: ClockId) -> u64 {
     time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1000
 }
 
-/// In the lowest bit of what marks an operation.
+/// The operation type, stored in the lowest bit of `user_data`.
 const RECEIVE: u64 = 0;
 const SEND: u64 = 1;
 const ACCEPT: u64 = u64::MAX;
@@ -443,13 +445,13 @@ mod tests {
         for case in [
             Case { bytes: 100, connections: 1, depth: 1 },
             Case { bytes: 1000, connections: 3, depth: 8 },
-            // More than fits into a socket at once, so that both sides send in parts.
+            // Larger than the socket buffers, so that both sides have partial sends.
             Case { bytes: 1 << 20, connections: 2, depth: 4 },
         ] {
             let row = on_loopback(case, Duration::from_millis(100)).unwrap();
             assert!(row.times.count >= (case.connections * case.depth) as u64, "{row:?}");
             assert!(row.server_cpu_us.is_some(), "{row:?}");
-            // Little's law: as many are under way as come in a second times how long one takes.
+            // Little's law: requests in flight = throughput × mean latency.
             let mean_us = (case.connections * case.depth) as f64 / row.per_s * 1e6;
             assert!(row.times.p50_us > mean_us / 1000.0 && row.times.max_us > mean_us / 2.0, "{row:?}");
         }

@@ -1,5 +1,5 @@
-//! The floor for a broker that fsyncs: what the bare disk gives to the same appends, on one thread, with no
-//! network and no parsing. `group_commit` decides what is written when; `device` does it.
+//! `raw floor`: the baseline for a broker that fsyncs. It performs the same appends on the bare disk, on one
+//! thread, without networking or parsing. `group_commit` schedules the writes and `device` performs them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -27,19 +27,19 @@ pub(crate) struct Args {
     /// A directory on the disk to measure; nothing is left in it
     #[arg(default_value = ".")]
     directory: PathBuf,
-    /// Files that the records are spread over; one measurement for each number
+    /// Partition counts, with one file per partition; each count is measured separately
     #[arg(long, value_delimiter = ',', default_value = "8,100,1000,10000", value_name = "N,...")]
     partitions: Vec<u32>,
-    /// Records a second
+    /// Records per second
     #[arg(long, default_value_t = 60_000.0, value_name = "N")]
     rate: f64,
     /// Size of a record
     #[arg(long, default_value_t = 1024, value_name = "BYTES")]
     bytes: u32,
-    /// Of each measurement
+    /// Duration of each measurement
     #[arg(long, value_parser = seconds, default_value = "4s", value_name = "TIME")]
     duration: f64,
-    /// Results as JSON
+    /// Write the results to this file as JSON
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
@@ -49,12 +49,12 @@ pub(crate) struct Args {
 pub(crate) struct Appends {
     pub(crate) partitions: u32,
     pub(crate) record_bytes: u32,
-    /// Records a second. None: as fast as the disk takes them.
+    /// Records per second; `None` for the maximum rate.
     pub(crate) rate: Option<f64>,
     pub(crate) duration_s: f64,
 }
 
-/// What the disk gave.
+/// The result of one bare-disk measurement.
 #[derive(Debug, Serialize)]
 pub(crate) struct Floor {
     #[serde(flatten)]
@@ -74,7 +74,7 @@ const PEAK_FILE_BYTES: u64 = 256 << 20;
 const PARTITIONS_MAX: u32 = 1_000_000;
 const RECORD_BYTES_MAX: u32 = 4 << 20;
 const RATE_MAX: f64 = 1e8;
-/// How often a wait looks whether the program was told to stop.
+/// How often a wait checks whether a stop was requested.
 const POLL_NS: i64 = 100 * NS_PER_MS;
 
 pub(crate) fn main(args: &Args) -> Result<(), Failure> {
@@ -174,7 +174,7 @@ impl Appends {
         } else if !(1..=RECORD_BYTES_MAX).contains(&self.record_bytes) {
             format!("a record must have 1 to {RECORD_BYTES_MAX} bytes, not {}", self.record_bytes)
         } else if self.rate.is_some_and(|rate| !(1.0..=RATE_MAX).contains(&rate)) {
-            format!("the rate must be 1 to {RATE_MAX} records a second")
+            format!("the rate must be 1 to {RATE_MAX} records per second")
         } else if self.duration_s <= 0.0 {
             "the duration must be more than 0".to_owned()
         } else {
@@ -185,7 +185,7 @@ impl Appends {
 }
 
 impl Floor {
-    /// Of a measurement that ends now.
+    /// Builds the result of a measurement that finishes now.
     fn new(appends: Appends, counts: Counts, start: (i64, CpuTime), latency: Option<Times>) -> Self {
         let records = counts.records as f64;
         Self {
@@ -203,7 +203,7 @@ impl Floor {
         });
         let Counts { writes, fsyncs, .. } = self.counts;
         format!(
-            "{:.0} records/s{latency}, {:.1} µs of CPU a record, {writes} writes, {fsyncs} fsyncs",
+            "{:.0} records/s{latency}, {:.1} µs of CPU per record, {writes} writes, {fsyncs} fsyncs",
             self.records_per_s, self.cpu_us_per_record
         )
     }

@@ -1,4 +1,4 @@
-//! The first table: who is ahead, by how much, under which load.
+//! The overview table at the top of a report: the best target for each workload, and its margin.
 
 use super::section::{Machine, Section};
 use super::table::{Column, Row, Table};
@@ -7,7 +7,7 @@ use crate::number;
 use crate::quantity::{QUANTITIES, Quantity};
 use crate::workload::{Arrivals, From, Workload};
 
-/// None where only one target ran: there is nothing to choose from.
+/// Returns `None` if fewer than two targets ran.
 pub(super) fn table(machine: &Machine) -> Option<Table> {
     if machine.targets.len() < 2 {
         return None;
@@ -16,14 +16,14 @@ pub(super) fn table(machine: &Machine) -> Option<Table> {
         machine.sections.iter().flat_map(|section| rows(section, &machine.targets)).collect();
     let mut columns = vec![Column::text("load"), Column::text("figure")];
     columns.extend(machine.targets.iter().map(|target| Column::number(target.clone(), "")));
-    columns.push(Column::text("ahead"));
-    let caption = "Who is ahead, by how much, under which load: medians, and the best beside the next. The load and all \
-                   other figures are below."
+    columns.push(Column::text("best"));
+    let caption = "Overview: medians per workload, with the best target and its ratio to the runner-up. Details \
+         follow below."
         .to_owned();
     (!rows.is_empty()).then_some(Table { caption, columns, rows })
 }
 
-/// What is asked first of a broker under such a load.
+/// The headline metrics for a workload of this kind.
 fn asked_first(workload: &Workload) -> &'static [&'static str] {
     match workload.produce.arrivals {
         _ if workload.consume.backlog_records > 0 => &["caught_up_per_s", "ack_p99_us"],
@@ -65,7 +65,8 @@ fn rows(section: &Section, targets: &[String]) -> Vec<Row> {
     quantities.filter_map(row).collect()
 }
 
-/// Times in the unit that fits; anything else with the unit in its name.
+/// Returns a metric's label and formatter. Times get a suitable unit per value; other metrics have the unit
+/// in the label.
 fn wording(quantity: &Quantity) -> (String, fn(f64) -> String) {
     match quantity.unit {
         "µs" => (quantity.name.to_owned(), number::rounded_time),
@@ -85,7 +86,7 @@ fn ahead(targets: &[String], figures: &[Option<Figure>], lower_is_better: bool) 
     format!("{}, {}", short(best, targets), more.ratio_to(less).shown())
 }
 
-/// Its name alone where no other has it, so that a row is one line; the column's heading says the rest.
+/// Shortens a target's title to its name if that is unique, so that a row fits on one line.
 fn short<'t>(target: &'t str, targets: &[String]) -> &'t str {
     fn name(title: &str) -> &str {
         title.split([' ', ',']).next().unwrap_or(title)

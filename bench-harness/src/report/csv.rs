@@ -1,4 +1,5 @@
-//! One line a run, units in the columns' names. Where there are runs of `groups`, what only they have comes behind all others.
+//! The CSV report: one line per run, with units in the column names. Columns specific to `groups` runs follow
+//! those of ordinary runs.
 
 use super::Report;
 use super::groups::Groups;
@@ -11,7 +12,7 @@ use crate::partitions::findings::Sample;
 use crate::quantity::QUANTITIES;
 use crate::result::TargetFacts;
 
-/// A column's name and what a line has in it, as it is written.
+/// A column name and its formatted value.
 type Cell = (&'static str, String);
 type Text<T> = fn(&T) -> String;
 
@@ -111,7 +112,7 @@ fn of_sweep(sweep: &PartitionSweep) -> Vec<Vec<Cell>> {
     sweep.findings.samples.iter().map(line).collect()
 }
 
-/// What is known of a run of either kind.
+/// The fields that all kinds of run have.
 struct Line<'r> {
     file: &'r str,
     began_ms: i64,
@@ -121,7 +122,7 @@ struct Line<'r> {
 }
 
 impl Line<'_> {
-    /// What every line begins with.
+    /// The leading cells of a line.
     fn head(&self, workload: String) -> Vec<Cell> {
         let (mark, why) = match self.standing {
             Standing::Good => ("VALID", ""),
@@ -147,7 +148,7 @@ fn figure(value: Option<f64>) -> String {
 }
 
 fn quoted(text: &str) -> String {
-    // A spreadsheet takes a text that begins so for a formula.
+    // A spreadsheet would interpret text with these prefixes as a formula.
     let text = if text.starts_with(['=', '+', '-', '@']) { format!("'{text}") } else { text.to_owned() };
     if text.contains([',', '"', '\n', '\r']) { format!("\"{}\"", text.replace('"', "\"\"")) } else { text }
 }

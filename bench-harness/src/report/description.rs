@@ -1,16 +1,16 @@
-//! A workload in words.
+//! Describes a workload in prose.
 
 use crate::number;
 use crate::workload::{Arrivals, From, Keys, Workload};
 
-/// The load in one sentence, with what its kind of arrivals means for the figures.
+/// Describes a workload in one sentence, including what its arrival mode means for the results.
 pub(super) fn what_was_asked(workload: &Workload) -> String {
     let (topics, records, produce) = (&workload.topics, &workload.records, &workload.produce);
     let arrivals = match produce.arrivals {
-        Arrivals::Fixed => "open loop at an even pace",
+        Arrivals::Fixed => "open loop at a fixed rate",
         Arrivals::Poisson => "open loop with random (Poisson) arrivals",
-        Arrivals::Closed => "closed loop: the latency of a lone caller that waits, not of a service",
-        Arrivals::Max => "as fast as records are taken: throughput; latency says how deep queues are",
+        Arrivals::Closed => "closed loop: measures the latency of a single blocking caller, not of a service under load",
+        Arrivals::Max => "maximum rate: measures throughput; latency only reflects queue depth",
     };
     let keys = match records.keys {
         Keys::None => "no keys".to_owned(),

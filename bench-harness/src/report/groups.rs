@@ -1,4 +1,4 @@
-//! Coordinators of groups under load, without records: one result, and whether it may be used.
+//! One `groups` result in a report, with its validity.
 
 use serde::Deserialize;
 
@@ -12,11 +12,11 @@ use crate::result::FORMAT;
 
 pub(super) const KIND: &str = "groups";
 
-/// A generator that is later than this, and a share of what it measured, is told.
+/// Generator lag gets a remark if it exceeds both this time and this share of the measured latency.
 const LAG_TOLD_US: f64 = 1e3;
 const LAG_SHARE_TOLD: f64 = 0.1;
 
-/// What `groups` found on one broker.
+/// The result of `groups` on one broker.
 #[derive(Clone, Debug)]
 pub(super) struct Groups {
     pub(super) file: String,
@@ -42,7 +42,7 @@ impl Groups {
         let document: Document =
             serde_json::from_value(value).map_err(|error| format!("not a result of groups: {error}"))?;
         if document.format != FORMAT {
-            return Err(format!("format {}; this program reads {FORMAT}", document.format));
+            return Err(format!("unsupported format {}; this program reads {FORMAT}", document.format));
         }
         let Document { began_ms, command, machine, found, .. } = document;
         let mut standing = Standing::Good;
@@ -63,14 +63,14 @@ impl Groups {
         self.standing == Standing::Good
     }
 
-    /// What a reader must know of figures that may be used all the same.
+    /// Caveats about a result that do not make it invalid.
     fn remarks(&self) -> Vec<String> {
         let mut remarks = Vec::new();
         let p99_us = self.found.heartbeats.as_ref().map_or(0.0, |rate| rate.latency.p99_us);
         let lag_us = self.found.lag_p99_us().unwrap_or(0.0);
         if lag_us > LAG_TOLD_US && lag_us > LAG_SHARE_TOLD * p99_us {
             remarks.push(format!(
-                "the generator was late itself (p99 {:.1} ms): heartbeats' times include that",
+                "the load generator lagged (p99 {:.1} ms), which is included in the heartbeat latency",
                 lag_us / 1e3
             ));
         }
@@ -96,7 +96,7 @@ impl Groups {
     }
 }
 
-/// Whether named percentiles are those of the histograms beside them.
+/// Checks that the stored percentiles match their histograms.
 fn agrees(found: &Findings) -> Result<(), String> {
     let rates = [("heartbeats", &found.heartbeats), ("commits", &found.commits)];
     for (name, rate) in rates {

@@ -1,4 +1,4 @@
-//! What a result file keeps of its latencies: the whole histogram, from which plots are drawn.
+//! Decodes the latency histograms in result files into curves for plotting.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -7,17 +7,18 @@ use hdrhistogram::serialization::Deserializer;
 
 use crate::result::Percentiles;
 
-/// Each nine of the percentile axis is cut in so many steps.
+/// Points per decade ("nine") of the percentile axis.
 const STEPS: f64 = 10.0;
 const NS_PER_US: f64 = 1000.0;
-/// Named figures and the histogram beside them come from the same values: they may differ by its buckets only.
+/// Stored percentiles and their histogram come from the same samples, so they may differ only by the bucket
+/// width.
 const TOLERANCE: f64 = 0.01;
 
-/// Latency by percentile: how many nines in, and microseconds. It ends where one record is left, with the greatest.
+/// Latency by percentile, as (number of nines, microseconds). The last point is the maximum.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Curve(pub(super) Vec<(f64, f64)>);
 
-/// None if nothing was timed.
+/// Returns `None` if the histogram has no samples.
 pub(super) fn curve(percentiles: &Percentiles) -> Result<Option<Curve>, String> {
     if percentiles.count == 0 {
         return Ok(None);
@@ -47,7 +48,8 @@ fn decode(text: &str) -> Result<Histogram<u64>, String> {
     if histogram.is_empty() { Err("its histogram is empty".to_owned()) } else { Ok(histogram) }
 }
 
-/// A file in which the figures are not those of the histogram was changed by hand, or made by something broken.
+/// Checks the stored percentiles against the histogram. A mismatch means that the file was edited or written
+/// incorrectly.
 fn agrees(percentiles: &Percentiles, histogram: &Histogram<u64>) -> Result<(), String> {
     if histogram.len() != percentiles.count {
         return Err(format!("its histogram holds {} records, not {}", histogram.len(), percentiles.count));

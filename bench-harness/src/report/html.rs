@@ -1,4 +1,4 @@
-//! The page: one file that needs no network, no script and no font of its own.
+//! The HTML report: a single file without scripts, fonts or network resources.
 
 use std::fmt::Write as _;
 
@@ -35,7 +35,7 @@ pub(super) fn page(report: &Report) -> String {
     out
 }
 
-/// The first plot alone, as SVG; None if what is reported makes none.
+/// Renders the first plot as a standalone SVG, or returns `None` if the report has no plot.
 pub(super) fn picture(report: &Report) -> Option<String> {
     let machines = report.machines.iter();
     let mut plots = machines.flat_map(|machine| {
@@ -50,7 +50,7 @@ fn intro(report: &Report, out: &mut String) {
         let _ = writeln!(out, "<p class=\"warning\" role=\"note\">{}</p>", escaped(&warning));
     }
     if !report.left_out.is_empty() {
-        out.push_str("<p>Files that were left out:</p>\n<ul>\n");
+        out.push_str("<p>Skipped files:</p>\n<ul>\n");
         for line in &report.left_out {
             let _ = writeln!(out, "<li>{}</li>", escaped(line));
         }
@@ -64,19 +64,19 @@ fn one_machine(machine: &Machine, at: usize, out: &mut String) {
         out.push_str(&answer.html());
     }
     out.push_str(
-        "<p>Latency counts from the moment a record was due, not from when it was sent: a stall of the broker shows \
-         on every record that waited for it. A run in which the generator itself was late, or in which a record was \
-         lost, is marked and not used.</p>\n",
+        "<p>Latency is measured from each record's scheduled send time, which avoids coordinated \
+         omission: a broker stall affects every record that was due during it. A run in which the load \
+         generator fell behind or a record was lost is marked as invalid and excluded.</p>\n",
     );
     if let Some(facts) = &machine.facts {
-        out.push_str("<details><summary>The machine</summary>\n<dl>\n");
+        out.push_str("<details><summary>Host details</summary>\n<dl>\n");
         for (name, value) in facts.lines() {
             let _ = writeln!(out, "<dt>{}</dt><dd>{}</dd>", escaped(name), escaped(&value));
         }
         out.push_str("</dl>\n</details>\n");
         let spoilers = spoilers(facts);
         if !spoilers.is_empty() {
-            out.push_str("<p>What on this machine makes figures worse or less steady:</p>\n<ul>\n");
+            out.push_str("<p>Conditions on this host that may distort the results:</p>\n<ul>\n");
             for line in spoilers {
                 let _ = writeln!(out, "<li>{}</li>", escaped(&line));
             }
@@ -96,7 +96,7 @@ fn one_machine(machine: &Machine, at: usize, out: &mut String) {
         let _ = write!(out, "<h3>Start-up and recovery</h3>\n{}", table.html());
     }
     if !machine.probes.is_empty() {
-        out.push_str("<details><summary>The limit: this machine without a broker</summary>\n");
+        out.push_str("<details><summary>Hardware baseline: this host without a broker</summary>\n");
         for probe in &machine.probes {
             out.push_str(&probe.table().html());
         }
@@ -105,7 +105,7 @@ fn one_machine(machine: &Machine, at: usize, out: &mut String) {
     out.push_str("</section>\n");
 }
 
-/// Of a run that may not be used.
+/// Writes a warning if the run is invalid.
 fn warn(standing: &Standing, target: &str, file: &str, out: &mut String) {
     if let Standing::Bad { mark, why } = standing {
         let _ = writeln!(
@@ -121,7 +121,7 @@ fn warn(standing: &Standing, target: &str, file: &str, out: &mut String) {
 fn one_sweep(sweep: &PartitionSweep, machine: &Machine, id: &str, out: &mut String) {
     let _ = writeln!(
         out,
-        "<section class=\"workload\">\n<h3>{}</h3>\n<p class=\"asked\">{}</p>",
+        "<section class=\"workload\">\n<h3>{}</h3>\n<p class=\"description\">{}</p>",
         partitions::TITLE,
         escaped(&sweep.description())
     );
@@ -143,7 +143,7 @@ fn one_section(section: &Section, machine: &Machine, id: &str, out: &mut String)
     let workload = &first.result.workload;
     let _ = writeln!(
         out,
-        "<section class=\"workload\">\n<h3>{}</h3>\n<p>{}</p>\n<p class=\"asked\">{}</p>",
+        "<section class=\"workload\">\n<h3>{}</h3>\n<p>{}</p>\n<p class=\"description\">{}</p>",
         escaped(&workload.name),
         escaped(&workload.about),
         escaped(&what_was_asked(workload))
@@ -165,7 +165,7 @@ fn one_section(section: &Section, machine: &Machine, id: &str, out: &mut String)
     if let Some(table) = summary::partitions(section) {
         out.push_str(&table.html());
     }
-    out.push_str("</details>\n<details><summary>How it was run</summary>\n<ul class=\"commands\">\n");
+    out.push_str("</details>\n<details><summary>Commands</summary>\n<ul class=\"commands\">\n");
     for run in &section.runs {
         let _ = writeln!(
             out,
@@ -181,7 +181,7 @@ fn one_section(section: &Section, machine: &Machine, id: &str, out: &mut String)
 fn one_load(load: &Load<'_>, out: &mut String) {
     let _ = writeln!(
         out,
-        "<section class=\"workload\">\n<h3>{}</h3>\n<p class=\"asked\">{}</p>",
+        "<section class=\"workload\">\n<h3>{}</h3>\n<p class=\"description\">{}</p>",
         escaped(&load.title()),
         escaped(&load.asked())
     );

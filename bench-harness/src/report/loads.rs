@@ -1,4 +1,4 @@
-//! What the same load of groups was to several brokers, side by side.
+//! Compares the results of the same `groups` load across brokers.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,10 @@ use super::table::{Column, Row, Table};
 use crate::figure::Figure;
 use crate::groups::findings::{Findings, QUANTITIES};
 
-/// The same load, on one broker or on several.
+/// All runs of one `groups` load, on one or more brokers.
 pub(super) struct Load<'m> {
     pub(super) runs: Vec<&'m Groups>,
-    /// In the order of the machine's, so that the same one is the first everywhere.
+    /// In the host's target order, so that the baseline is the same in every table.
     targets: Vec<String>,
 }
 
@@ -45,7 +45,7 @@ impl Load<'_> {
         format!("{}.", found.asked())
     }
 
-    /// Figures down, targets across; the first target is what others are measured by.
+    /// Builds a table with a row per metric and a column per target. The first target is the baseline.
     pub(super) fn comparison(&self) -> Table {
         let targets: Vec<&String> = self.targets.iter().collect();
         let figures = |of: &dyn Fn(&Findings) -> Vec<f64>| -> Vec<Option<Figure>> {
@@ -62,14 +62,14 @@ impl Load<'_> {
         let errors: BTreeSet<&String> = self.runs.iter().flat_map(|run| run.found.again.keys()).collect();
         for error in errors {
             let count = |found: &Findings| vec![found.again.get(error).copied().unwrap_or(0) as f64];
-            rows.extend(summary::compared(&format!("asked again: {error}"), "answers", &figures(&count)));
+            rows.extend(summary::compared(&format!("retried: {error}"), "responses", &figures(&count)));
         }
         let caption = format!("Medians, {}", summary::how_to_read("runs or rounds"));
         Table { caption, columns: summary::side_by_side(&targets), rows }
     }
 
     pub(super) fn all_runs(&self) -> Table {
-        let names = ["file", "target", "standing", "began", "command", "remarks"];
+        let names = ["file", "target", "status", "started", "command", "remarks"];
         let columns = names.map(Column::text).to_vec();
         let rows = self.runs.iter().map(|run| run.row()).collect();
         Table { caption: "Every run.".to_owned(), columns, rows }

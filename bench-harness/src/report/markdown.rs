@@ -1,4 +1,4 @@
-//! The tables of a report as Markdown; plots are for the page.
+//! The Markdown report. It has the same tables as the HTML report, but no plots.
 
 use std::fmt::Write as _;
 
@@ -15,7 +15,7 @@ pub(super) fn page(report: &Report) -> String {
         let _ = writeln!(out, "> **{warning}**\n");
     }
     for line in &report.left_out {
-        let _ = writeln!(out, "- left out: {line}");
+        let _ = writeln!(out, "- skipped: {line}");
     }
     for machine in &report.machines {
         let _ = writeln!(out, "## {}\n", machine_title(machine));
@@ -86,7 +86,7 @@ fn one_load(load: &Load<'_>) -> String {
     out + &load.comparison().markdown() + &load.all_runs().markdown()
 }
 
-/// Of a run that may not be used.
+/// Writes a warning if the run is invalid.
 fn warn(standing: &Standing, target: &str, file: &str, out: &mut String) {
     if let Standing::Bad { mark, why } = standing {
         let _ = writeln!(out, "- **{mark}**: {target} ({file}): {why}");

@@ -1,4 +1,4 @@
-//! A sweep over partition counts as plots and tables, with the bare disk as one more line.
+//! Plots and tables of a partition sweep, with the bare disk as a baseline.
 
 use serde::Deserialize;
 
@@ -11,7 +11,7 @@ use crate::number;
 use crate::partitions::findings::{BARE_DISK, Findings, Pace, Point};
 use crate::result::{FORMAT, TargetFacts};
 
-pub(super) const TITLE: &str = "By the number of partitions";
+pub(super) const TITLE: &str = "By partition count";
 
 #[derive(Debug, Deserialize)]
 pub(super) struct PartitionSweep {
@@ -27,7 +27,7 @@ const P50: FigureOf = |point| point.ack_p50_us.as_ref();
 const P99: FigureOf = |point| point.ack_p99_us.as_ref();
 const THROUGHPUT: FigureOf = |point| point.acked_per_s.as_ref();
 
-/// Heading, unit, the unit's size in the figure's own unit, and the figure.
+/// Each column's heading, display unit, divisor and accessor.
 const COLUMNS: &[(&str, &str, f64, FigureOf)] = &[
     ("ack p50", "ms", 1e3, P50),
     ("ack p99", "ms", 1e3, P99),
@@ -41,7 +41,7 @@ impl PartitionSweep {
         let sweep: Self =
             serde_json::from_value(value).map_err(|error| format!("not a result of partitions: {error}"))?;
         if sweep.format != FORMAT {
-            return Err(format!("format {}; this program reads {FORMAT}", sweep.format));
+            return Err(format!("unsupported format {}; this program reads {FORMAT}", sweep.format));
         }
         Ok(sweep)
     }
@@ -51,8 +51,9 @@ impl PartitionSweep {
         smallest.topics.count = 1;
         smallest.topics.partitions = self.counts().first().map_or(0, |count| *count as u32);
         format!(
-            "{} The same follows over more partitions, in turns. The bare disk is one thread that makes the same \
-             records durable by group commit, with no network and no linger.",
+            "{} The workload is then repeated with more partitions, with the targets interleaved. The \
+             bare-disk baseline is one thread that makes the same records durable by group commit, with \
+             no network and no linger.",
             what_was_asked(&smallest)
         )
     }
@@ -64,12 +65,13 @@ impl PartitionSweep {
             warnings.push("Incomplete: not all rounds were run.".to_owned());
         }
         warnings
-            .extend(findings.floor_error.iter().map(|error| format!("The bare disk is missing: {error}")));
+            .extend(findings.floor_error.iter().map(|error| format!("The bare-disk baseline is missing: {error}")));
         let late: usize = findings.points.iter().map(|point| point.late).sum();
         if late > 0 {
             warnings.push(format!(
-                "The generator was late in {late} of these runs. Unlike elsewhere in this report they are \
-                 counted, and marked in the table: their latencies include the generator's own delay."
+                "The load generator lagged in {late} of these runs. Unlike elsewhere in this report they \
+                 are counted, and marked as late in the table; their latencies include the generator's \
+                 lag."
             ));
         }
         for sample in findings.samples.iter().filter(|sample| sample.measurement.is_none()) {
@@ -85,7 +87,7 @@ impl PartitionSweep {
         warnings
     }
 
-    /// `palette` holds the machine's other targets, which keep their colours.
+    /// `palette` lists the host's other targets, so that each keeps its color.
     pub(super) fn plots(&self, palette: &[String], id: &str) -> Vec<Plot> {
         let values = |series: &[Series]| -> Vec<f64> {
             series.iter().flat_map(|it| it.parts.iter().flatten()).map(|(_, y)| *y).collect()
@@ -94,7 +96,7 @@ impl PartitionSweep {
         let latency =
             self.series(palette, Pace::Paced, &[(": p50", Kind::Main, P50), (": p99", Kind::Dotted, P99)]);
         let peak = self.series(palette, Pace::Peak, &[("", Kind::Main, THROUGHPUT)]);
-        let about = "Medians of the counted runs. The tables have the figures.";
+        let about = "Medians of the counted runs. See the tables for exact values.";
         let plots = [
             Plot {
                 id: format!("{id}-latency"),
@@ -110,7 +112,7 @@ impl PartitionSweep {
                 about: about.to_owned(),
                 x: x(),
                 y: Axis::linear(
-                    "records a second",
+                    "records per second",
                     values(&peak).into_iter().fold(0.0, f64::max),
                     number::count,
                 ),
@@ -140,11 +142,11 @@ impl PartitionSweep {
             cells.push(point.run_counts());
             Row { cells, is_bad: point.counted == 0 }
         };
-        let caption = format!("Medians {}, [least … greatest] of the counted runs.", self.at(pace));
+        let caption = format!("Medians {}, [min … max] of the counted runs.", self.at(pace));
         (!points.is_empty()).then(|| Table { caption, columns, rows: points.iter().map(row).collect() })
     }
 
-    /// No line is drawn across a count at which a target has no counted run.
+    /// Builds the series. A line has a gap at each count where the target has no counted run.
     fn series(&self, palette: &[String], pace: Pace, lines: &[(&str, Kind, FigureOf)]) -> Vec<Series> {
         let mut palette = palette.to_vec();
         let mut series = Vec::new();
@@ -172,7 +174,7 @@ impl PartitionSweep {
         facts.map_or_else(|| target.to_owned(), TargetFacts::title)
     }
 
-    /// Rising.
+    /// The partition counts, in ascending order.
     fn counts(&self) -> Vec<f64> {
         let mut counts: Vec<f64> = self.findings.points.iter().map(|point| point.partitions.into()).collect();
         counts.sort_by(f64::total_cmp);
@@ -194,7 +196,8 @@ mod tests {
     use super::*;
     use crate::partitions::findings::{Measurement, Sample};
 
-    /// A broker whose p50 in µs is its partition count, and which fails at 100; a disk that takes 300 µs.
+    /// A broker whose p50 in µs equals its partition count and which fails at 100 partitions, and a disk that
+    /// takes 300 µs.
     fn report() -> Report {
         let mut findings = Findings::new(crate::workload::load("partitions-1k").unwrap());
         findings.targets.push(TargetFacts { name: "a".into(), ..TargetFacts::default() });
@@ -223,7 +226,7 @@ mod tests {
     fn the_plot_has_p50_and_p99_of_each_target_and_of_the_bare_disk() {
         let report = report();
         let [plot] = &report.machines[0].partition_sweeps[0].plots(&[], "p")[..] else {
-            panic!("no peak ran")
+            panic!("expected only the latency plot, since there is no peak run")
         };
         let labels: Vec<&str> = plot.series.iter().map(|series| series.label.as_str()).collect();
         assert_eq!(

@@ -1,55 +1,55 @@
-//! Plots as SVG: axes, lines with marks, bars. Colours come from the page's style, so that one drawing serves light and
-//! dark.
+//! Draws line plots and bar charts as SVG. Colors come from the style sheet, so one drawing serves both light
+//! and dark mode.
 
 use std::fmt::Write as _;
 
 use super::table::escaped;
 use crate::number;
 
-/// Lines over two axes.
+/// A line plot.
 pub(super) struct Plot {
     /// Unique in the page.
     pub(super) id: String,
     pub(super) title: String,
-    /// For who cannot see it.
+    /// The description for screen readers.
     pub(super) about: String,
     pub(super) x: Axis,
     pub(super) y: Axis,
     pub(super) series: Vec<Series>,
 }
 
-/// From a value to a place.
+/// Maps values to positions.
 pub(super) struct Axis {
     pub(super) label: String,
     pub(super) is_log: bool,
     pub(super) from: f64,
     pub(super) to: f64,
-    /// Where the lines of the grid are, and what they say.
+    /// The values and labels of the grid lines.
     pub(super) ticks: Vec<(f64, String)>,
-    /// A value in the tip of a mark.
+    /// Formats a value for a marker's tooltip.
     pub(super) says: fn(f64) -> String,
 }
 
 pub(super) struct Series {
     pub(super) label: String,
-    /// A place in the palette, and the mark's shape.
+    /// The index of the color and of the marker shape.
     pub(super) colour: usize,
     pub(super) kind: Kind,
-    /// Where a part ends there is no value: nothing is drawn across.
+    /// Line segments, with a gap between them.
     pub(super) parts: Vec<Vec<(f64, f64)>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// A line with marks.
+    /// A line with markers.
     Main,
-    /// A thin line without: another run of the same.
+    /// A thin line without markers, for another run of the same target.
     Faint,
-    /// A dotted line with marks.
+    /// A dotted line with markers.
     Dotted,
-    /// A thin line that is no measurement.
+    /// A thin reference line that is not a measurement.
     Guide,
-    /// Crosses without a line: what may not be used.
+    /// Crosses without a line, for invalid runs.
     Bad,
 }
 
@@ -59,11 +59,11 @@ const LEFT: f64 = 74.0;
 const RIGHT: f64 = 686.0;
 const TOP: f64 = 14.0;
 const BOTTOM: f64 = 310.0;
-/// In a picture of its own: over the plot, and under it for each row of names.
+/// In a standalone SVG, the height of the title and of each legend row.
 const HEAD: f64 = 36.0;
 const NAME_ROW: f64 = 22.0;
 const NAMES_IN_A_ROW: usize = 2;
-/// More would hide the line.
+/// More markers would hide the line.
 const MARKS_MAX: usize = 150;
 const COLOURS: usize = 6;
 
@@ -82,7 +82,7 @@ impl Axis {
         Self { label: label.to_owned(), is_log: true, from: 10f64.powi(low), to, ticks, says }
     }
 
-    /// Logarithmic, with a grid line at each of the rising `values` and no others.
+    /// A logarithmic axis with grid lines exactly at `values`, which must be ascending.
     pub(super) fn log_at(label: &str, values: &[f64], says: fn(f64) -> String) -> Self {
         const MARGIN: f64 = 1.25;
         let (least, greatest) = (values.first().unwrap_or(&1.0), values.last().unwrap_or(&1.0));
@@ -97,7 +97,7 @@ impl Axis {
         }
     }
 
-    /// From nothing on.
+    /// A linear axis that starts at 0.
     pub(super) fn linear(label: &str, greatest: f64, says: fn(f64) -> String) -> Self {
         let greatest = if greatest > 0.0 && greatest.is_finite() { greatest } else { 1.0 };
         let rough = greatest / 5.0;
@@ -109,7 +109,7 @@ impl Axis {
         Self { label: label.to_owned(), is_log: false, from: 0.0, to: step * count, ticks, says }
     }
 
-    /// Percentiles: each step to the right leaves a tenth of the records.
+    /// A percentile axis on which each step adds a nine (90, 99, 99.9).
     pub(super) fn nines(end: f64) -> Self {
         let end = end.max(1.0);
         let mut ticks = vec![(0.0, "0 %".to_owned()), (2f64.log10(), "50 %".to_owned())];
@@ -124,7 +124,7 @@ impl Axis {
         }
     }
 
-    /// 0 to 1, or beyond where the axis does not reach.
+    /// A value's position on the axis, from 0 to 1; outside that range if the value is off the axis.
     fn share(&self, value: f64) -> f64 {
         match self.is_log {
             true => (value / self.from).log10() / (self.to / self.from).log10(),
@@ -157,7 +157,7 @@ impl Plot {
         out
     }
 
-    /// The same as a picture of its own, title and legend in it, in the light or the dark that its viewer prefers.
+    /// Renders a standalone SVG with title and legend, which follows the viewer's color scheme.
     pub(super) fn file(&self, style: &str) -> String {
         let named: Vec<_> = self.series.iter().filter(|it| it.kind != Kind::Faint).collect();
         let rows = named.len().div_ceil(NAMES_IN_A_ROW) as f64;
@@ -199,7 +199,7 @@ impl Plot {
         }
     }
 
-    /// How many marks are drawn.
+    /// The number of markers drawn.
     #[cfg(test)]
     pub(super) fn marks(&self) -> usize {
         self.svg().matches("class=\"pt\"").count()
@@ -306,7 +306,7 @@ impl Plot {
     }
 }
 
-/// Of what stands for a series in a legend.
+/// The CSS classes of a series' legend entry.
 fn class_of(series: &Series) -> String {
     let class = match series.kind {
         Kind::Dotted => "dotted",
@@ -317,7 +317,7 @@ fn class_of(series: &Series) -> String {
     format!("c{} {class}", series.colour % COLOURS)
 }
 
-/// What stands for a series in a legend: 26 wide, 12 high.
+/// The symbol of a series' legend entry, 26 by 12 units.
 fn sample(series: &Series) -> String {
     let line = if series.kind == Kind::Bad { "" } else { "<path class=\"ln\" d=\"M0 6H26\"/>" };
     match series.kind {
@@ -326,7 +326,7 @@ fn sample(series: &Series) -> String {
     }
 }
 
-/// Colour is not the only difference.
+/// The marker shape, so that series differ by more than color.
 fn shape(series: &Series) -> &'static str {
     if series.kind == Kind::Bad {
         return "m-4 -4l8 8m0 -8l-8 8";
@@ -341,13 +341,13 @@ fn shape(series: &Series) -> &'static str {
     }
 }
 
-/// One bar of two parts, lying.
+/// A horizontal bar with two stacked parts.
 pub(super) struct Bar {
     pub(super) label: String,
     pub(super) colour: usize,
-    /// Name and length.
+    /// The name and length of each part.
     pub(super) parts: [(&'static str, f64); 2],
-    /// The least and the greatest of the whole over all runs.
+    /// The minimum and maximum total over all runs.
     pub(super) range: (f64, f64),
 }
 
@@ -480,7 +480,7 @@ mod tests {
         assert!(!svg.contains("NaN") && !svg.contains("inf"));
         assert!(
             svg.contains(&format!("M{RIGHT:.1} {TOP:.1}")),
-            "what is beyond an axis sticks to its end:\n{svg}"
+            "a value beyond the axis must be clamped to its end:\n{svg}"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Which plots a section has, and what is on them. `plot.rs` draws them.
+//! Selects a section's plots and their data. `plot.rs` draws them.
 
 use super::histogram::Curve;
 use super::plot::{Axis, Bar, Kind, Plot, Series, bars};
@@ -8,7 +8,7 @@ use crate::figure::Figure;
 use crate::number;
 use crate::result::Second;
 
-/// All plots of a section that have something to show.
+/// Returns all of a section's plots that have data.
 pub(super) fn of(section: &Section, targets: &[String], id: &str) -> Vec<Plot> {
     let mut plots = Vec::new();
     if let Some(rate) = section.compared().rate() {
@@ -58,8 +58,8 @@ fn percentiles(
     Some(Plot {
         id: format!("{id}-{short}"),
         title: format!("Latency to {until} by percentile{}", at_rate(rate)),
-        about: "Strong lines are the runs with the middle p99, thin ones the others. The last point is the greatest \
-                value of all. The tables have the figures."
+        about: "Bold lines are the runs with the median p99, thin lines the other runs. The last point is \
+             the maximum. See the tables for exact values."
             .to_owned(),
         x: Axis::nines(end),
         y: Axis::log("latency", values().map(|(_, y)| *y), number::time),
@@ -67,7 +67,7 @@ fn percentiles(
     })
 }
 
-/// Long runs are cut into so many spans.
+/// The maximum number of points in a time series; longer runs are downsampled.
 const SPANS: usize = 600;
 
 fn spans(seconds: &[Second]) -> impl Iterator<Item = &[Second]> {
@@ -99,16 +99,17 @@ fn over_time(section: &Section, targets: &[String], rate: Option<f64>, id: &str)
         id: format!("{id}-time"),
         title: format!("Latency to acknowledgement over time{}", at_rate(rate)),
         about: format!(
-            "Of each target the run with the middle p99. Seconds in which nothing was acknowledged have no point.{}",
+            "For each target, the run with the median p99. Seconds without an acknowledgement have no \
+             point.{}",
             span_note(seconds, "worst")
         ),
         x: Axis::linear("seconds", values().map(|(x, _)| *x).fold(0.0, f64::max), number::count),
-        y: Axis::log("latency of a second's records", values().map(|(_, y)| *y), number::time),
+        y: Axis::log("latency within each second", values().map(|(_, y)| *y), number::time),
         series,
     })
 }
 
-/// The worst of each span; a span without an acknowledged record ends a part.
+/// Returns the maximum of each span as line segments. A span without an acknowledged record leaves a gap.
 fn parts(seconds: &[Second], of: fn(&Second) -> f64) -> Vec<Vec<(f64, f64)>> {
     let mut parts = vec![Vec::new()];
     for span in spans(seconds) {
@@ -141,9 +142,9 @@ fn rate_over_time(section: &Section, targets: &[String], rate: Option<f64>, id: 
     Some(Plot {
         id: format!("{id}-rate"),
         title: format!("Records acknowledged over time{}", at_rate(rate)),
-        about: format!("Of each target the run with the middle p99.{}", span_note(seconds, "least")),
+        about: format!("For each target, the run with the median p99.{}", span_note(seconds, "minimum")),
         x: Axis::linear("seconds", values().map(|(x, _)| *x).fold(0.0, f64::max), number::count),
-        y: Axis::linear("records a second", values().map(|(_, y)| *y).fold(0.0, f64::max), number::count),
+        y: Axis::linear("records per second", values().map(|(_, y)| *y).fold(0.0, f64::max), number::count),
         series,
     })
 }
@@ -154,11 +155,10 @@ fn latency_by_rate(section: &Section, targets: &[String], id: &str) -> Option<Pl
     values().next()?;
     Some(Plot {
         id: format!("{id}-knee"),
-        title: "p99 to acknowledgement by the rate asked".to_owned(),
-        about: "Medians of the runs that may be used. A rate without such a run has no point, and no line is drawn \
-                across it."
+        title: "p99 acknowledgement latency by offered rate".to_owned(),
+        about: "Medians of the valid runs. A rate without a valid run leaves a gap in the line."
             .to_owned(),
-        x: Axis::linear("records a second, asked", section.rates().into_iter().fold(0.0, f64::max), number::count),
+        x: Axis::linear("offered records per second", section.rates().into_iter().fold(0.0, f64::max), number::count),
         y: Axis::log("p99", values().map(|(_, y)| *y), number::time),
         series,
     })
@@ -174,29 +174,29 @@ fn throughput_by_rate(section: &Section, targets: &[String], id: &str) -> Option
             .filter_map(|run| Some((run.rate()?, run.result.records.acked_per_s)))
             .collect();
         if !crosses.is_empty() {
-            let label = format!("{target}: may not be used");
+            let label = format!("{target}: invalid");
             series.push(Series { label, colour, kind: Kind::Bad, parts: vec![crosses] });
         }
     }
     let top =
         series.iter().flat_map(|it| it.parts.iter().flatten()).map(|(_, y)| *y).fold(greatest, f64::max);
     series.push(Series {
-        label: "as much as was asked".to_owned(),
+        label: "offered rate".to_owned(),
         colour: 0,
         kind: Kind::Guide,
         parts: vec![vec![(0.0, 0.0), (greatest, greatest)]],
     });
     Some(Plot {
         id: format!("{id}-throughput"),
-        title: "Records acknowledged by the rate asked".to_owned(),
-        about: "Medians of the runs that may be used; crosses are runs that may not.".to_owned(),
-        x: Axis::linear("records a second, asked", greatest, number::count),
-        y: Axis::linear("records a second, acknowledged", top, number::count),
+        title: "Throughput by offered rate".to_owned(),
+        about: "Medians of the valid runs; crosses are invalid runs.".to_owned(),
+        x: Axis::linear("offered records per second", greatest, number::count),
+        y: Axis::linear("acknowledged records per second", top, number::count),
         series,
     })
 }
 
-/// A rate at which a target has no run that may be used ends a part.
+/// Builds one series per target. A rate at which a target has only invalid runs leaves a gap.
 fn by_rate(section: &Section, targets: &[String], of: fn(&Run) -> Option<f64>) -> Vec<Series> {
     let mut series = Vec::new();
     for (colour, target) in targets.iter().enumerate() {
@@ -235,8 +235,8 @@ pub(super) fn cpu_bars(section: &Section, targets: &[String], rate: Option<f64>,
         all.push(Bar { label: target.clone(), colour, parts, range: (spread.min, spread.max) });
     }
     if !all.is_empty() {
-        let title = format!("CPU time of the broker for each record{}", at_rate(rate));
-        let about = "Strong: user, pale: system; medians, with the least and the greatest run.";
-        out.push_str(&bars(&format!("{id}-cpu"), &title, about, "µs of CPU time a record", &all));
+        let title = format!("Broker CPU time per record{}", at_rate(rate));
+        let about = "Dark: user time; light: system time. Bars are medians, whiskers the minimum and maximum.";
+        out.push_str(&bars(&format!("{id}-cpu"), &title, about, "µs of CPU time per record", &all));
     }
 }

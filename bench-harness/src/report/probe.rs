@@ -1,5 +1,5 @@
-//! What disk and network give without a broker, measured by `raw disk` and `raw echo` on the same machine: the limit that
-//! brokers are held against.
+//! Results of `raw disk` and `raw echo`: the hardware baseline that brokers on the same host are compared
+//! with.
 
 use serde::Deserialize;
 
@@ -37,12 +37,12 @@ struct Document {
 struct Case {
     bytes: u64,
     depth: u64,
-    /// Of a disk: each write is flushed before it counts.
+    /// `raw disk` only: each write is synced before it completes.
     #[serde(default)]
     dsync: Option<bool>,
     #[serde(default)]
     prewritten: Option<bool>,
-    /// Of an echo.
+    /// `raw echo` only.
     #[serde(default)]
     connections: Option<u64>,
     p50_us: f64,
@@ -52,16 +52,16 @@ struct Case {
     mib_per_s: f64,
 }
 
-/// What a figure of brokers is divided by.
+/// A hardware baseline by which a broker metric is divided.
 pub(super) struct Limit {
     pub(super) name: String,
     pub(super) unit: &'static str,
-    /// A column of the figures.
+    /// The metric's CSV column name.
     pub(super) of: &'static str,
     pub(super) divisor: f64,
 }
 
-/// Whether a document says that it is one of a probe.
+/// Whether a JSON document is the result of a probe.
 pub(super) fn is_probe(value: &serde_json::Value) -> bool {
     value.get("kind").is_some_and(|kind| Kind::deserialize(kind).is_ok())
 }
@@ -71,13 +71,13 @@ impl Probe {
         let document: Document =
             serde_json::from_value(value).map_err(|error| format!("not a probe's result: {error}"))?;
         if document.format != FORMAT {
-            return Err(format!("format {}; this program reads {FORMAT}", document.format));
+            return Err(format!("unsupported format {}; this program reads {FORMAT}", document.format));
         }
         let Document { kind, machine, rows, .. } = document;
         Ok(Self { file: file.to_owned(), kind, facts: machine, rows })
     }
 
-    /// A disk's figures hold for one disk, an echo's for the machine.
+    /// Whether this probe applies to a host. A disk probe also requires the same disk.
     pub(super) fn is_of(&self, facts: &Facts) -> bool {
         match self.kind {
             Kind::Disk => facts.identity() == self.facts.identity(),
@@ -85,13 +85,13 @@ impl Probe {
         }
     }
 
-    /// What brokers are held against whose records have so many bytes.
+    /// Returns the baselines for a workload with records of `record_bytes`.
     pub(super) fn limits(&self, record_bytes: u64) -> Vec<Limit> {
         let alone = |case: &&Case| {
             let is_durable = case.dsync.unwrap_or(true) && case.prewritten.unwrap_or(true);
             case.depth == 1 && case.connections.unwrap_or(1) == 1 && is_durable && case.p50_us > 0.0
         };
-        // The smallest case that holds a record; the largest if none does.
+        // Use the smallest case that holds a record, or the largest if none does.
         let fitting = self.rows.iter().filter(alone).min_by_key(|case| match case.bytes >= record_bytes {
             true => (false, case.bytes),
             false => (true, u64::MAX - case.bytes),
@@ -112,7 +112,7 @@ impl Probe {
         let most = self.rows.iter().map(|case| case.mib_per_s).fold(0.0, f64::max);
         if self.kind == Kind::Disk && most > 0.0 {
             limits.push(Limit {
-                name: "acknowledged bytes / most the raw disk took".to_owned(),
+                name: "acknowledged bytes / peak raw disk throughput".to_owned(),
                 unit: "%",
                 of: "acked_mib_per_s",
                 divisor: most / 100.0,
@@ -128,8 +128,8 @@ impl Probe {
         columns.extend([Column::number("rate", "per s"), Column::number("throughput", "MiB/s")]);
         let rows = self.rows.iter().map(|case| Row { cells: case.cells(), is_bad: false }).collect();
         let what = match self.kind {
-            Kind::Disk => "What the disk gives to a bare io_uring loop",
-            Kind::Echo => "What loopback or network gives to a bare io_uring echo",
+            Kind::Disk => "Disk performance of a bare io_uring loop",
+            Kind::Echo => "Loopback or network performance of a bare io_uring echo",
         };
         Table { caption: format!("{what}, with no broker in between ({}).", self.file), columns, rows }
     }
@@ -140,7 +140,7 @@ impl Case {
         let what = match (self.connections, self.dsync, self.prewritten) {
             (Some(connections), ..) => format!("{connections} connections"),
             (None, dsync, prewritten) => {
-                let flushed = if dsync == Some(true) { "flushed" } else { "not flushed" };
+                let flushed = if dsync == Some(true) { "synced" } else { "not synced" };
                 let space = if prewritten == Some(true) { "written space" } else { "new space" };
                 format!("write, {flushed}, {space}")
             }

@@ -1,4 +1,4 @@
-//! How long brokers take to answer: on an empty folder, and after a kill with data on the disk.
+//! The table of startup times: with an empty data directory, and after a kill with data on disk.
 
 use serde::Deserialize;
 
@@ -10,7 +10,7 @@ use crate::result::{FORMAT, TargetFacts};
 
 pub(super) const KIND: &str = "recovery";
 
-/// What `recovery` found of one target.
+/// The `recovery` result of one target.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Recovery {
     #[serde(skip)]
@@ -19,7 +19,7 @@ pub(super) struct Recovery {
     machine: Facts,
     target: TargetFacts,
     partitions: i64,
-    /// Nothing of the data was in memory.
+    /// Whether the page cache was dropped before the restart.
     cold: bool,
     rounds: Vec<Round>,
     troubles: Vec<String>,
@@ -39,9 +39,9 @@ struct Round {
 type Time = fn(&Round) -> f64;
 
 const TIMES: &[(&str, Time)] = &[
-    ("empty: first answer", |round| round.empty_answer_ms),
+    ("empty: first response", |round| round.empty_answer_ms),
     ("empty: first ack", |round| round.empty_first_ack_ms),
-    ("killed: first answer", |round| round.killed_answer_ms),
+    ("killed: first response", |round| round.killed_answer_ms),
     ("killed: first ack", |round| round.killed_first_ack_ms),
     ("killed: all partitions", |round| round.killed_all_ack_ms),
 ];
@@ -51,7 +51,7 @@ impl Recovery {
         let mut found: Self =
             serde_json::from_value(value).map_err(|error| format!("not a recovery's result: {error}"))?;
         if found.format != FORMAT {
-            return Err(format!("format {}; this program reads {FORMAT}", found.format));
+            return Err(format!("unsupported format {}; this program reads {FORMAT}", found.format));
         }
         file.clone_into(&mut found.file);
         Ok(found)
@@ -90,9 +90,9 @@ pub(super) fn table(all: &[Recovery]) -> Option<Table> {
     ]);
     columns.extend(TIMES.iter().map(|(name, _)| Column::number(*name, "ms")));
     columns.extend([Column::number("lost", "records"), Column::text("remarks")]);
-    let caption = "Start-up on an empty folder, and recovery after a kill (the process's, not the machine's): from the \
-                   start of the process, medians and [least … greatest]. Acknowledged records that were gone afterwards \
-                   are lost."
+    let caption = "Startup with an empty data directory, and recovery after the process (not the host) was killed. \
+         Times count from the start of the process; medians with [min … max]. Acknowledged records that \
+         were missing afterwards count as lost."
         .to_owned();
     let rows: Vec<Row> = all.iter().map(Recovery::row).collect();
     (!rows.is_empty()).then_some(Table { caption, columns, rows })

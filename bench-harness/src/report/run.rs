@@ -1,4 +1,4 @@
-//! One run, as a report sees it: its figures, and whether they may be used.
+//! One run in a report: its result, latency curves and validity.
 
 use super::histogram::{self, Curve};
 use crate::machine::{Busy, Facts};
@@ -6,26 +6,26 @@ use crate::result::{FORMAT, Outcome, RunResult, TargetFacts};
 
 #[derive(Clone, Debug)]
 pub(super) struct Run {
-    /// The file it comes from.
+    /// The name of the result file.
     pub(super) file: String,
     pub(super) result: RunResult,
     pub(super) standing: Standing,
-    /// None where the machine was not written down.
+    /// `None` if the result has no host facts.
     pub(super) facts: Option<Facts>,
     pub(super) ack: Option<Curve>,
     pub(super) end_to_end: Option<Curve>,
 }
 
-/// Whether a run's figures may be used.
+/// Whether a run counts towards medians and plots.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
     Good,
     Bad { mark: &'static str, why: String },
 }
 
-/// A schedule of chance has a little more or less than its rate.
+/// The share of the offered rate below which a run did not keep up. The margin allows for random arrivals.
 const HELD_MIN: f64 = 0.97;
-/// A share of CPU time that a p99 would show.
+/// The share of stolen CPU time from which it would affect a p99.
 const STEAL_TOLD: f64 = 0.01;
 
 impl Run {
@@ -35,8 +35,8 @@ impl Run {
         }
         match value.get("format").and_then(serde_json::Value::as_u64) {
             Some(format) if format == u64::from(FORMAT) => {}
-            Some(format) => return Err(format!("format {format}; this program reads {FORMAT}")),
-            None => return Err("says no format".to_owned()),
+            Some(format) => return Err(format!("unsupported format {format}; this program reads {FORMAT}")),
+            None => return Err("the `format` field is missing".to_owned()),
         }
         let result: RunResult =
             serde_json::from_value(value).map_err(|error| format!("not the result of a run: {error}"))?;
@@ -61,7 +61,7 @@ impl Run {
         self.standing == Standing::Good
     }
 
-    /// What ran, in enough words that two of the same name differ.
+    /// The target's title, with enough detail to distinguish targets of the same name.
     pub(super) fn target(&self) -> String {
         let client = Some(self.result.generator.client.as_str()).filter(|it| it.starts_with("librdkafka"));
         let by = client.map(|client| format!(", by {client}")).unwrap_or_default();
@@ -76,31 +76,32 @@ impl Run {
         self.result.latency.as_ref().map(|latency| latency.ack.p99_us)
     }
 
-    /// What a reader must know of a run that may be used all the same.
+    /// Caveats about a run that do not make it invalid.
     pub(super) fn remarks(&self) -> Vec<String> {
         let mut remarks = Vec::new();
         let records = &self.result.records;
         let out_of_order = format!("out of order{}", self.result.why_reordered());
         let counts = [
-            (records.failed, "refused or timed out"),
-            (records.retried, "sent again"),
+            (records.failed, "rejected or timed out"),
+            (records.retried, "retried"),
             (records.duplicated, "delivered twice"),
             (records.reordered, out_of_order.as_str()),
         ];
         remarks.extend(counts.iter().filter(|(n, _)| *n > 0).map(|(n, what)| format!("{n} records {what}")));
         if let Some(rate) = self.rate().filter(|rate| records.acked_per_s < HELD_MIN * rate) {
             let share = 100.0 * records.acked_per_s / rate;
-            remarks.push(format!("did not keep up: {share:.0} % of the rate asked was acknowledged in time"));
+            remarks.push(format!("did not keep up: {share:.0} % of the offered rate was acknowledged in time"));
         }
         let overrun_s = self.result.generator.overrun_s;
         if overrun_s > 0 {
             remarks.push(format!(
-                "in {overrun_s} s the generator could read no more: delivered/s and end to end are its own"
+                "the load generator's readers were saturated for {overrun_s} s and limited the delivery \
+                 rate and end-to-end latency"
             ));
         }
         if records.is_cold == Some(false) {
             remarks.push(
-                "the page cache could not be emptied before consumers began, which takes root".to_owned(),
+                "the page cache could not be dropped before the consumers started; this requires root".to_owned(),
             );
         }
         remarks.extend(circumstances(&self.result.target, self.result.all_cpus));
@@ -108,7 +109,7 @@ impl Run {
     }
 }
 
-/// What a reader must know of what a broker ran on.
+/// Caveats about the broker's environment: stolen CPU time and unenforced limits.
 pub(super) fn circumstances(target: &TargetFacts, all_cpus: Option<Busy>) -> Vec<String> {
     let stolen = all_cpus.filter(|cpus| cpus.steal >= STEAL_TOLD);
     let stolen = stolen
@@ -138,7 +139,7 @@ fn standing(result: &RunResult) -> Standing {
 }
 
 impl Standing {
-    /// The first mark stays; reasons add up.
+    /// Marks the run as invalid. The first mark is kept, and the reasons are concatenated.
     pub(super) fn or_bad(self, mark: &'static str, why: String) -> Self {
         match self {
             Self::Good => Self::Bad { mark, why },

@@ -1,4 +1,4 @@
-//! Which runs may stand side by side: those of one machine that did the same work, the rate apart.
+//! Groups comparable runs: those from one host with the same workload, apart from the rate.
 
 use std::collections::BTreeSet;
 
@@ -9,33 +9,33 @@ use super::recovery::Recovery;
 use super::run::Run;
 use crate::machine::Facts;
 
-/// Runs of one machine.
+/// All results from one host.
 #[derive(Debug, Default)]
 pub(super) struct Machine {
     pub(super) facts: Option<Facts>,
     pub(super) sections: Vec<Section>,
-    /// In the order of their first runs; a target has one colour on all plots of a machine.
+    /// In the order of their first runs. A target has the same color in all of a host's plots.
     pub(super) targets: Vec<String>,
-    /// What it gives without a broker.
+    /// The host's hardware baselines.
     pub(super) probes: Vec<Probe>,
     pub(super) recoveries: Vec<Recovery>,
     pub(super) groups: Vec<Groups>,
     pub(super) partition_sweeps: Vec<PartitionSweep>,
 }
 
-/// Runs of one workload.
+/// The runs of one workload.
 #[derive(Debug)]
 pub(super) struct Section {
     pub(super) runs: Vec<Run>,
 }
 
-/// Where targets meet.
+/// The rate at which the targets are compared.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Compared {
-    /// The work has no rate.
+    /// The workload has no rate.
     AsIs,
     At(f64),
-    /// Each has rates of its own: only the plots by rate say something.
+    /// The targets share no rate, so only the plots by rate compare them.
     Nowhere,
 }
 
@@ -53,7 +53,7 @@ pub(super) fn group(runs: Vec<Run>) -> Vec<Machine> {
     machines.into_iter().map(|(_, machine)| machine).collect()
 }
 
-/// Puts partition sweeps beside the runs of their machine.
+/// Adds each partition sweep to its host.
 pub(super) fn place_sweeps(sweeps: Vec<PartitionSweep>, machines: &mut Vec<Machine>) {
     for sweep in sweeps {
         let identity = Some(sweep.machine.identity());
@@ -66,7 +66,8 @@ pub(super) fn place_sweeps(sweeps: Vec<PartitionSweep>, machines: &mut Vec<Machi
     }
 }
 
-/// Puts loads beside the runs of their machine. One for which the broker ran already knows nothing of its disk.
+/// Adds each `groups` result to its host. A result from an external broker has no disk facts, and is matched
+/// without them.
 pub(super) fn place(mut loads: Vec<Groups>, machines: &mut Vec<Machine>) {
     loads.sort_by_key(|load| load.facts.disk.is_none());
     for load in loads {
@@ -107,7 +108,7 @@ impl Machine {
 }
 
 impl Compared {
-    /// The rate of the runs that stand side by side; None for no runs.
+    /// The rate of the compared runs; `None` if no runs are compared.
     pub(super) fn rate(self) -> Option<Option<f64>> {
         match self {
             Self::AsIs => Some(None),
@@ -118,7 +119,7 @@ impl Compared {
 }
 
 impl Section {
-    /// Those that were asked for, rising.
+    /// The offered rates, in ascending order.
     pub(super) fn rates(&self) -> Vec<f64> {
         let mut rates: Vec<f64> = self.runs.iter().filter_map(Run::rate).collect();
         rates.sort_by(f64::total_cmp);
@@ -126,7 +127,7 @@ impl Section {
         rates
     }
 
-    /// At which targets are compared: where most of them have runs that may be used, and of those the highest.
+    /// Selects the highest of the rates at which the most targets have valid runs.
     pub(super) fn compared(&self) -> Compared {
         let targets = |runs: &mut dyn Iterator<Item = &Run>| -> usize {
             runs.map(Run::target).collect::<BTreeSet<String>>().len()
@@ -147,7 +148,7 @@ impl Section {
         self.runs.iter().filter(|run| !run.is_good())
     }
 
-    /// Of one target's runs, that whose p99 is in the middle.
+    /// Returns the target's run with the median p99.
     pub(super) fn middle(&self, target: &str, rate: Option<f64>) -> Option<&Run> {
         let mut runs: Vec<&Run> = self.good_at(rate).filter(|run| run.target() == target).collect();
         runs.sort_by(|a, b| {
@@ -157,7 +158,7 @@ impl Section {
     }
 }
 
-/// What was asked, the rate, the seed and the words apart.
+/// Returns the run's workload without its rate, seed and description, for grouping.
 fn work(run: &Run) -> crate::workload::Workload {
     let mut work = run.result.workload.clone();
     work.produce.rate = None;

@@ -1,4 +1,4 @@
-//! What the page and the Markdown both say in words.
+//! Text shared by the HTML and Markdown reports.
 
 use super::Report;
 use super::run::Standing;
@@ -6,19 +6,19 @@ use super::section::Machine;
 use crate::doctor;
 use crate::machine::Facts;
 
-/// What a reader must know before any figure.
+/// The warnings shown at the top of a report.
 pub(super) fn warnings(report: &Report) -> Vec<String> {
     let mut warnings = Vec::new();
     if report.machines.len() > 1 {
         warnings.push(format!(
-            "These results come from {} machines. Each has its own part below; figures of different machines do not \
-             compare.",
+            "These results come from {} machines. Each has its own section below; results from different \
+             machines are not comparable.",
             report.machines.len()
         ));
     }
     if report.machines.iter().any(|machine| machine.facts.is_none()) {
         warnings.push(
-            "Some results do not say which machine they were made on; they may come from different ones."
+            "Some results do not record their machine, so they may come from different ones."
                 .to_owned(),
         );
     }
@@ -27,17 +27,17 @@ pub(super) fn warnings(report: &Report) -> Vec<String> {
     let (bad, all) = (standings().filter(|it| **it != Standing::Good).count(), standings().count());
     if bad > 0 {
         warnings.push(format!(
-            "{bad} of {all} runs may not be used: they are marked, and are in no median and no plot."
+            "{bad} of {all} runs are invalid. They are marked, and excluded from all medians and plots."
         ));
     }
     warnings
 }
 
 pub(super) fn machine_title(machine: &Machine) -> String {
-    machine.facts.as_ref().map_or_else(|| "A machine that was not written down".to_owned(), Facts::title)
+    machine.facts.as_ref().map_or_else(|| "Unknown machine".to_owned(), Facts::title)
 }
 
-/// What was wrong with the machine while it measured, as `doctor` would say it.
+/// The problems that `doctor` finds in the recorded host facts.
 pub(super) fn spoilers(facts: &Facts) -> Vec<String> {
     let findings = doctor::examine(facts, None, &[]);
     let bad = findings.into_iter().filter(|finding| finding.level != doctor::Level::Good);

@@ -1,4 +1,4 @@
-//! What runs come to: medians with their spread, and ratios that call noise noise.
+//! Summary tables: medians with their ranges, and ratios to the baseline with noise marked.
 
 use super::probe::Limit;
 use super::run::{Run, Standing};
@@ -17,7 +17,7 @@ fn end_to_end(run: &Run) -> Option<&Percentiles> {
     run.result.latency.as_ref()?.end_to_end.as_ref().filter(|it| it.count > 0)
 }
 
-/// What is to be seen first of a section.
+/// The tables at the top of a section.
 pub(super) fn tables(section: &Section, machine: &Machine) -> Vec<Table> {
     let mut tables = Vec::new();
     tables.extend(section.compared().rate().map(|rate| comparison(section, machine, rate)));
@@ -27,7 +27,7 @@ pub(super) fn tables(section: &Section, machine: &Machine) -> Vec<Table> {
     tables
 }
 
-/// Columns of the table by rate.
+/// The metrics in the table by rate.
 const BY_RATE: &[&str] = &[
     "acked_per_s",
     "ack_p50_us",
@@ -42,7 +42,7 @@ fn by_rate(section: &Section, targets: &[String]) -> Table {
     let quantities =
         || BY_RATE.iter().filter_map(|column| QUANTITIES.iter().find(|quantity| quantity.column == *column));
     let mut columns =
-        vec![Column::text("target"), Column::number("asked", "records/s"), Column::number("runs", "")];
+        vec![Column::text("target"), Column::number("offered", "records/s"), Column::number("runs", "")];
     columns.extend(quantities().map(|quantity| Column::number(quantity.name, quantity.unit)));
     let mut rows = Vec::new();
     for target in targets {
@@ -62,11 +62,11 @@ fn by_rate(section: &Section, targets: &[String]) -> Table {
             rows.push(Row { cells, is_bad: good.is_empty() });
         }
     }
-    let caption = "By the rate asked: medians of the runs that may be used.".to_owned();
+    let caption = "By offered rate: medians of the valid runs.".to_owned();
     Table { caption, columns, rows }
 }
 
-/// Figures down, targets across; the first target is what others are measured by.
+/// Builds a table with a row per metric and a column per target. The first target is the baseline.
 pub(super) fn comparison(section: &Section, machine: &Machine, rate: Option<f64>) -> Table {
     let has_runs = |target: &&String| section.runs.iter().any(|run| run.target() == **target);
     let present: Vec<&String> = machine.targets.iter().filter(has_runs).collect();
@@ -97,15 +97,15 @@ pub(super) fn comparison(section: &Section, machine: &Machine, rate: Option<f64>
     Table { caption: format!("Medians{at}, {}", how_to_read("runs")), columns, rows }
 }
 
-/// Columns for figures down and targets across.
+/// The columns of a comparison table: one per target, then one per ratio.
 pub(super) fn side_by_side(targets: &[&String]) -> Vec<Column> {
     let mut columns = vec![Column::text("figure"), Column::text("unit")];
     columns.extend(targets.iter().map(|target| Column::number((*target).clone(), "")));
-    columns.extend(targets.iter().skip(1).map(|target| Column::number(format!("{target} / first"), "")));
+    columns.extend(targets.iter().skip(1).map(|target| Column::number(format!("{target} / baseline"), "")));
     columns
 }
 
-/// The row of one figure, by target; None if no target has it.
+/// Builds one metric's row, or returns `None` if no target has the metric.
 pub(super) fn compared(name: &str, unit: &str, figures: &[Option<Figure>]) -> Option<Row> {
     if figures.iter().all(Option::is_none) {
         return None;
@@ -120,21 +120,21 @@ pub(super) fn compared(name: &str, unit: &str, figures: &[Option<Figure>]) -> Op
     Some(Row { cells, is_bad: false })
 }
 
-/// The end of a caption.
+/// The part of a caption that explains ranges and ratios.
 pub(super) fn how_to_read(runs: &str) -> String {
     format!(
-        "[least … greatest] of several {runs}. A ratio is noise where the two ranges overlap, and has a ? where fewer \
-         than {ROUNDS_MIN} {runs} of each may be used."
+        "[min … max] of several {runs}. The first target is the baseline. A ratio is marked as noise if \
+         the two ranges overlap, and with ? if a target has fewer than {ROUNDS_MIN} valid {runs}."
     )
 }
 
-/// Every run, whether it may be used or not.
+/// A table of all runs, valid or not.
 pub(super) fn all_runs(section: &Section) -> Table {
     let mut columns = vec![
         Column::text("file"),
         Column::text("target"),
-        Column::text("standing"),
-        Column::number("asked", "records/s"),
+        Column::text("status"),
+        Column::number("offered", "records/s"),
         Column::number("acked", "records/s"),
         Column::number("ack p50", "µs"),
         Column::number("p99", "µs"),
@@ -156,8 +156,8 @@ pub(super) fn all_runs(section: &Section) -> Table {
     columns.push(Column::text("remarks"));
     let rows = section.runs.iter().map(run_row).collect();
     let caption =
-        "Every run. Latency counts from when a record was due. What is marked may not be used, and is in no \
-                   median and no plot."
+        "Every run. Latency is measured from a record's scheduled send time. Marked runs are invalid, \
+         and excluded from all medians and plots."
             .to_owned();
     Table { caption, columns, rows }
 }
@@ -205,7 +205,7 @@ fn run_row(run: &Run) -> Row {
     Row { cells, is_bad: !run.is_good() }
 }
 
-/// Where records went missing, twice or astray.
+/// A table of the partitions with lost, duplicated, reordered or corrupt records.
 pub(super) fn partitions(section: &Section) -> Option<Table> {
     let mut columns = vec![Column::text("file"), Column::text("partition")];
     columns.extend(["lost", "duplicated", "reordered", "corrupted"].map(|it| Column::number(it, "records")));
@@ -222,7 +222,7 @@ pub(super) fn partitions(section: &Section) -> Option<Table> {
         }
     }
     let more = if left > 0 { format!(" {left} more partitions are in the files.") } else { String::new() };
-    let caption = format!("Partitions where a record was lost, doubled, reordered or corrupted.{more}");
+    let caption = format!("Partitions in which a record was lost, duplicated, reordered or corrupted.{more}");
     (!rows.is_empty()).then_some(Table { caption, columns, rows })
 }
 

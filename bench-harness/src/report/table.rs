@@ -1,4 +1,4 @@
-//! A table, once for each way to write it.
+//! A table that renders as HTML or Markdown.
 
 use std::fmt::Write as _;
 
@@ -12,7 +12,7 @@ pub(super) struct Table {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Column {
     pub(super) heading: String,
-    /// Empty where there is none.
+    /// Empty if the column has no unit.
     pub(super) unit: &'static str,
     pub(super) is_number: bool,
 }
@@ -20,7 +20,7 @@ pub(super) struct Column {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Row {
     pub(super) cells: Vec<String>,
-    /// Its figures may not be used.
+    /// Whether the row is marked as invalid.
     pub(super) is_bad: bool,
 }
 
@@ -85,7 +85,7 @@ impl Table {
     }
 }
 
-/// Text that may hold anything, inside HTML or SVG.
+/// Escapes arbitrary text for HTML or SVG.
 pub(super) fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
@@ -95,7 +95,7 @@ pub(super) fn escaped(text: &str) -> String {
             '>' => out.push_str("&gt;"),
             '"' => out.push_str("&quot;"),
             '\'' => out.push_str("&#39;"),
-            // Control characters are no part of HTML or SVG.
+            // Control characters are not allowed in HTML or SVG.
             c if c.is_control() && c != '\n' => out.push('\u{fffd}'),
             c => out.push(c),
         }

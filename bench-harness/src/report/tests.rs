@@ -13,7 +13,7 @@ use crate::result::{
     TargetFacts,
 };
 
-/// `count` records of which the n-th took n times `step_us`.
+/// Percentiles of `count` records, of which the n-th took n times `step_us`.
 fn percentiles(count: u64, step_us: u64) -> Percentiles {
     let mut histogram = Histogram::<u64>::new(3).unwrap();
     for n in 1..=count {
@@ -90,7 +90,7 @@ fn report(results: Vec<RunResult>) -> Report {
     report
 }
 
-/// Rounds of two targets, the first twice as fast.
+/// Three rounds of two targets, the first twice as fast.
 fn rounds() -> Vec<RunResult> {
     [10, 11, 12].iter().flat_map(|step| [result("a", 1000.0, *step), result("b", 1000.0, step * 2)]).collect()
 }
@@ -104,7 +104,7 @@ fn the_first_table_says_who_is_ahead_and_by_how_much() {
     assert_eq!(p99.last().unwrap(), "a, 2.00×");
     assert_eq!(table.rows[1].cells.last().unwrap(), "a, noise (1.00×)", "the same CPU time");
     let page = html::page(&report);
-    assert!(page.find("Who is ahead") < page.find("<details>"), "it needs no scrolling");
+    assert!(page.find("Overview:") < page.find("<details>"), "it needs no scrolling");
     let alone = self::report(vec![result("a", 1000.0, 10)]);
     assert!(answer::table(&alone.machines[0]).is_none());
 }
@@ -122,13 +122,13 @@ fn who_is_ahead_of_a_namesake_is_named_in_full() {
 fn who_catches_up_is_measured_until_he_has() {
     let mut run = result("a", 100.0, 10);
     run.records = Accounts { acked: 1000 + 10 * 100, measured_acked: 1000, ..Accounts::default() };
-    assert_eq!(run.caught_up_per_s(), None, "there was nothing to catch up with");
+    assert_eq!(run.caught_up_per_s(), None, "there is no backlog");
     run.workload.consume.backlog_records = 1000;
     let delivered = [400, 400, 390, 110, 100, 100, 100, 100, 100, 100];
     run.seconds.iter_mut().zip(delivered).for_each(|(second, delivered)| second.delivered = delivered);
     assert_eq!(run.caught_up_per_s(), Some(325.0), "1300 in 4 s");
     run.workload.consume.consumers = 2;
-    assert_eq!(run.caught_up_per_s(), Some(190.0), "two never had");
+    assert_eq!(run.caught_up_per_s(), Some(190.0), "two consumers never catch up");
 }
 
 fn only_section(report: &Report) -> &section::Section {
@@ -162,13 +162,13 @@ fn medians_spreads_and_ratios_come_from_the_runs() {
     assert_eq!(cells(&table, "acknowledged records/s")[2], "noise (1.00×)");
     assert_eq!(cells(&table, "broker CPU µs/record")[0], "4.00");
     let two = comparison(&report(rounds().into_iter().take(4).collect()));
-    assert_eq!(cells(&two, "ack p99 µs")[2], "2.00× ?", "two rounds say nothing about noise");
+    assert_eq!(cells(&two, "ack p99 µs")[2], "2.00× ?", "two rounds are too few to estimate noise");
 }
 
 #[test]
 fn plots_have_a_mark_for_every_point() {
     let report = report(rounds());
-    // Of 1000 records: three nines in tenths, and the beginning.
+    // 1000 records span three nines, with ten points each, plus the origin.
     assert_eq!(plot_of(&report, "ack").marks(), 2 * 31);
     assert_eq!(plot_of(&report, "ack").series.len(), 6);
     assert_eq!(plot_of(&report, "time").marks(), 2 * 2 * 10);
@@ -177,7 +177,7 @@ fn plots_have_a_mark_for_every_point() {
     let (nines, us) = *plot.series[0].parts[0].last().unwrap();
     assert!(
         (nines - 3.0).abs() < 1e-9 && (us - 10_000.0).abs() < 10.0,
-        "the last is the greatest: {nines} {us}"
+        "the last point must be the maximum: {nines} {us}"
     );
 }
 
@@ -208,7 +208,7 @@ fn what_may_not_be_used_is_marked_and_in_no_median_and_no_plot() {
     }
     let page = html::page(&report);
     for words in [
-        "6 of 12 runs may not be used",
+        "6 of 12 runs are invalid",
         "INVALID</strong> a, fsync: every-ack (6.json): the generator was 30 ms late",
         "INCOMPLETE</strong> b",
         "LOST</strong> b, fsync: every-ack (8.json): 7 records lost: no latency",
@@ -243,7 +243,7 @@ fn machines_and_workloads_never_share_a_plot_and_many_machines_are_said() {
     assert_eq!(sections, [vec![2, 1], vec![1], vec![1]]);
     let page = html::page(&report);
     assert!(page.contains("These results come from 3 machines."));
-    assert!(page.contains("do not say which machine"));
+    assert!(page.contains("do not record their machine"));
     assert_eq!(page.matches("id=\"m0w0-ack\"").count(), 1);
 }
 
@@ -260,13 +260,13 @@ fn a_sweep_is_drawn_by_rate_with_gaps_and_crosses() {
     }
     let report = report(results);
     let both_hold = section::Compared::At(3000.0);
-    assert_eq!(only_section(&report).compared(), both_hold, "the highest that both hold");
+    assert_eq!(only_section(&report).compared(), both_hold, "the highest rate that both targets sustain");
     let page = html::page(&report);
-    assert!(page.contains("<td class=\"n\">0 of 1</td>"), "b at 2000 has no run that may be used");
+    assert!(page.contains("<td class=\"n\">0 of 1</td>"), "b has no valid run at 2000");
     let knee = plot_of(&report, "knee");
     let shape: Vec<Vec<usize>> =
         knee.series.iter().map(|series| series.parts.iter().map(Vec::len).collect()).collect();
-    assert_eq!(shape, [vec![4], vec![1, 1]], "no line over the rate that b did not hold");
+    assert_eq!(shape, [vec![4], vec![1, 1]], "the line must have a gap at the rate that b did not sustain");
     let through = plot_of(&report, "throughput");
     let crosses: Vec<usize> = through
         .series
@@ -336,7 +336,7 @@ fn a_picture_is_the_first_plot_with_its_names_and_needs_nothing_else() {
             "{tag}"
         );
     }
-    assert_eq!(count("http") + count("url(") + count("NaN"), 1, "the name of SVG itself");
+    assert_eq!(count("http") + count("url(") + count("NaN"), 1, "only the SVG namespace may be a URL");
     assert!(html::picture(&Report::default()).is_none());
 }
 
@@ -390,7 +390,7 @@ fn files_that_are_no_results_are_left_out_with_a_reason() {
     let report = Report::of(&texts);
     assert_eq!((report.runs().count(), report.left_out.len()), (1, 5));
     assert!(report.left_out[1].starts_with("c.json: not the result of a run"), "{:?}", report.left_out);
-    assert!(report.left_out[2].starts_with("d.json: format 99; this program reads"), "{:?}", report.left_out);
+    assert!(report.left_out[2].starts_with("d.json: unsupported format 99; this program reads"), "{:?}", report.left_out);
     assert!(html::page(&report).contains("<li>c.json: not the result of a run</li>"));
 }
 
@@ -422,12 +422,12 @@ fn brokers_are_held_against_what_the_same_machine_gives_without_one() {
     texts.push(("comparison.json".into(), "{\"kind\": \"comparison\", \"format\": 1}".into()));
     texts.push(("sweep.json".into(), "{\"kind\": \"sweep\", \"format\": 1}".into()));
     let report = Report::of(&texts);
-    assert_eq!(report.left_out, ["far.json: a probe of a machine that has no runs here"]);
+    assert_eq!(report.left_out, ["far.json: the report has no runs from this probe's host"]);
     let table = comparison(&report);
     let p50: f64 = cells(&table, "ack p50 / raw durable write of 4096 bytes ×")[0].parse().unwrap();
     assert!((p50 - 11.0 * 500.0 / 50.0).abs() < 1.0, "{p50}");
-    assert_eq!(cells(&table, "acknowledged bytes / most the raw disk took %")[..2], ["25.0", "25.0"]);
-    assert!(html::page(&report).contains("What the disk gives to a bare io_uring loop"));
+    assert_eq!(cells(&table, "acknowledged bytes / peak raw disk throughput %")[..2], ["25.0", "25.0"]);
+    assert!(html::page(&report).contains("Disk performance of a bare io_uring loop"));
 }
 
 #[test]
@@ -441,7 +441,7 @@ fn targets_that_met_at_no_rate_are_shown_by_rate_only() {
     assert_eq!(only_section(&report).compared(), section::Compared::Nowhere);
     let page = html::page(&report);
     assert!(page.contains("id=\"m0w0-knee\"") && !page.contains("id=\"m0w0-ack\""));
-    assert!(page.contains("By the rate asked") && !page.contains(" / first"));
+    assert!(page.contains("By offered rate") && !page.contains(" / baseline"));
 }
 
 #[test]
@@ -467,7 +467,7 @@ fn recoveries_stand_in_a_table_of_their_machine_and_losses_are_marked() {
         ("d.json", document("far", "Another CPU", 0)),
     ];
     let report = Report::of(&texts.map(|(path, text)| (path.to_owned(), text)));
-    assert_eq!(report.left_out, ["d.json: of a machine that has no runs here"]);
+    assert_eq!(report.left_out, ["d.json: the report has no runs from this host"]);
     let page = html::page(&report);
     assert!(page.contains("<td class=\"n\">200 [100 … 300]</td>"));
     assert!(page.contains("<tr class=\"bad\"><th scope=\"row\">lossy, fsync: unknown</th>"), "{page}");
@@ -490,6 +490,6 @@ fn a_target_that_did_not_keep_up_is_named_so_and_one_without_a_name_by_its_addre
     slow.target.bootstrap = "host:9092".into();
     slow.records.acked_per_s = 714.0;
     let page = html::page(&report(vec![slow]));
-    assert!(page.contains("did not keep up: 71 % of the rate asked was acknowledged in time"));
+    assert!(page.contains("did not keep up: 71 % of the offered rate was acknowledged in time"));
     assert!(page.contains("<td>host:9092, fsync: every-ack</td>"), "{page}");
 }

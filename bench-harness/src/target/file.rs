@@ -1,6 +1,7 @@
-//! A target as its file says it.
+//! The TOML file that defines a target.
 //!
-//! `{word}` in arguments, environment and written files stands for what is only known at the start; see [`WORDS`].
+//! A `{placeholder}` in arguments, environment variables and generated files is replaced at startup; see
+//! [`PLACEHOLDERS`].
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,7 +19,7 @@ pub(crate) struct TargetFile {
     pub(crate) name: String,
     #[serde(default)]
     pub(crate) about: String,
-    /// As it is, or else what the command prints when called with `version_arguments`.
+    /// A fixed version. With `version_arguments`, the command's output is used instead.
     #[serde(default)]
     pub(crate) version: Option<String>,
     #[serde(default)]
@@ -26,30 +27,30 @@ pub(crate) struct TargetFile {
     pub(crate) fsync: Fsync,
     #[serde(default)]
     pub(crate) durability: Durability,
-    /// None: it runs already, and is neither started nor stopped nor wiped.
+    /// `None` for an external broker, which the harness never starts, stops or deletes.
     #[serde(default)]
     pub(crate) start: Option<Start>,
     #[serde(default)]
     pub(crate) stop: Stop,
     #[serde(default)]
     pub(crate) limits: Limits,
-    /// Written into its folder before the first start.
+    /// Files written to the target's directory before the first start.
     #[serde(default)]
     pub(crate) file: Vec<Written>,
 }
 
-/// What an acknowledgement of acks=all is worth.
+/// The durability of an acks=all acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Fsync {
-    /// The device was told to flush its cache first.
+    /// The broker fsyncs before every acknowledgement.
     EveryAck,
-    /// Whenever the operating system or the device sees fit.
+    /// Write-back is left to the operating system and the device.
     Os,
     Unknown,
 }
 
-/// What stands for `{durability}`.
+/// The value of `{durability}` for each fsync policy.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub(crate) struct Durability {
@@ -60,28 +61,29 @@ pub(crate) struct Durability {
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Start {
-    /// Without a slash: looked for beside this program, then in PATH.
+    /// A name without a slash is looked up next to this program, then in PATH.
     pub(crate) command: String,
-    /// Environment variable that names another command. The broker does not get to see it.
+    /// An environment variable that overrides the command. It is not passed on to the broker.
     #[serde(default)]
     pub(crate) command_variable: Option<String>,
     #[serde(default)]
     pub(crate) arguments: Vec<String>,
     #[serde(default)]
     pub(crate) environment: BTreeMap<String, String>,
-    /// Commands that make a fresh folder ready, in turn.
+    /// Commands that initialize a fresh directory, run in order.
     #[serde(default)]
     pub(crate) prepare: Vec<Vec<String>>,
-    /// The command is a Java of this version or a later one.
+    /// If set, the command is a JVM of at least this version.
     #[serde(default)]
     pub(crate) java_at_least: Option<u32>,
-    /// A list of jars that `target get` fetches; their folder stands for `{jars}`.
+    /// The name of the jar list that `target get` downloads. `{jars}` expands to its directory.
     #[serde(default)]
     pub(crate) jars: Option<String>,
-    /// Environment variable that names another folder of jars.
+    /// An environment variable that overrides the jar directory.
     #[serde(default)]
     pub(crate) jars_variable: Option<String>,
-    /// The jar whose version is the target's, so that a folder of another version is called by it.
+    /// The jar whose file name has the target's version, so that an overridden jar directory is labeled
+    /// correctly.
     #[serde(default)]
     pub(crate) version_jar: Option<String>,
     #[serde(default = "seconds_60")]
@@ -91,20 +93,20 @@ pub(crate) struct Start {
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Stop {
-    /// From SIGTERM on; then it is killed.
+    /// The time from SIGTERM until the broker is killed.
     pub(crate) patience_s: f64,
 }
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Written {
-    /// Below the target's folder.
+    /// Relative to the target's directory.
     pub(crate) path: PathBuf,
     pub(crate) text: String,
 }
 
 impl TargetFile {
-    /// One of those that come with this program, by its name, or a file by its path.
+    /// Loads a built-in target by name, or a target file by path.
     pub(crate) fn load(name_or_path: &str) -> Result<Self, Failure> {
         let shipped = SHIPPED.iter().find(|(name, _)| *name == name_or_path);
         let text = match shipped {
@@ -118,7 +120,7 @@ impl TargetFile {
                 let suggestion = toml_file::did_you_mean(name_or_path, names.clone());
                 let names = names.collect::<Vec<_>>().join(", ");
                 return Err(Failure::usage(format!(
-                    "there is no target `{name_or_path}`{suggestion}\nshipped: {names}\na file's path ends in .toml or has a / in it"
+                    "there is no target `{name_or_path}`{suggestion}\nbuilt-in: {names}\na file path must end in .toml or contain a /"
                 )));
             }
         };
@@ -134,19 +136,19 @@ impl TargetFile {
     fn check(&self) -> Result<(), String> {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         if self.name.is_empty() || !self.name.chars().all(is_plain) || self.name.starts_with('.') {
-            return Err(format!("name = {:?}: letters, digits, `-`, `_` and `.` make a name", self.name));
+            return Err(format!("name = {:?}: a name may contain only letters, digits, `-`, `_` and `.`", self.name));
         }
         for text in self.texts() {
             if let Some(word) = unknown_word(text) {
                 let known = WORDS.join("}, {");
-                return Err(format!("{text:?}: `{{{word}}}` stands for nothing; known are {{{known}}}"));
+                return Err(format!("{text:?}: unknown placeholder `{{{word}}}`; expected one of {{{known}}}"));
             }
         }
         for file in &self.file {
             let is_below = file.path.components().all(|part| matches!(part, std::path::Component::Normal(_)));
             if !is_below || file.path.as_os_str().is_empty() {
                 return Err(format!(
-                    "file.path = {:?}: a path below the target's folder is asked",
+                    "file.path = {:?}: must be a relative path below the target's directory",
                     file.path
                 ));
             }
@@ -159,14 +161,14 @@ impl TargetFile {
             ("stop.patience_s", self.stop.patience_s),
         ] {
             if !(0.0..=86_400.0).contains(&value) {
-                return Err(format!("{key} = {value}: seconds, a day at most"));
+                return Err(format!("{key} = {value}: must be 0 to 86400 seconds"));
             }
         }
         self.limits.check()?;
         self.stands_for_durability(self.fsync).map(|_| ())
     }
 
-    /// Everything that words are replaced in.
+    /// All strings in which placeholders are expanded.
     fn texts(&self) -> impl Iterator<Item = &String> {
         let start = self.start.iter().flat_map(|start| {
             let prepare = start.prepare.iter().flatten();
@@ -175,7 +177,7 @@ impl TargetFile {
         start.chain(self.file.iter().map(|file| &file.text))
     }
 
-    /// What `{durability}` stands for.
+    /// Returns the value of `{durability}` for an fsync policy.
     pub(crate) fn stands_for_durability(&self, fsync: Fsync) -> Result<&str, String> {
         let stands = match fsync {
             Fsync::EveryAck => self.durability.every_ack.as_deref(),
@@ -186,7 +188,7 @@ impl TargetFile {
         match stands {
             Some(stands) => Ok(stands),
             None if !is_used => Ok(""),
-            None => Err(format!("[durability] does not say what fsync = \"{}\" needs", fsync.name())),
+            None => Err(format!("[durability] has no entry for fsync = \"{}\"", fsync.name())),
         }
     }
 }
@@ -215,7 +217,7 @@ fn seconds_60() -> f64 {
     60.0
 }
 
-/// Replaces `{word}`s. Braces around anything but a word stay.
+/// Expands `{placeholder}`s. Other braces are left unchanged.
 pub(crate) fn filled(text: &str, values: &BTreeMap<&'static str, String>) -> String {
     let mut filled = String::with_capacity(text.len());
     let mut rest = text;
@@ -241,7 +243,7 @@ fn unknown_word(text: &str) -> Option<&str> {
     None
 }
 
-/// What is before the next `{word}`, the word, and what is after it.
+/// Splits `text` around its next `{placeholder}`: the text before it, its name, and the text after it.
 fn next_word(text: &str) -> Option<(&str, &str, &str)> {
     let mut from = 0;
     while let Some(open) = text[from..].find('{').map(|at| from + at) {
@@ -255,12 +257,12 @@ fn next_word(text: &str) -> Option<(&str, &str, &str)> {
     None
 }
 
-/// What may stand between braces: the target's folder, where to listen, the command's own path, a folder of jars,
-/// a random id as Kafka writes it, what `[durability]` says.
+/// The placeholders: the target's directory, the listen address and its parts, the command's path, the jar
+/// directory, a random ID in Kafka's format, and the value from `[durability]`.
 pub(crate) const WORDS: &[&str] =
     &["dir", "address", "host", "port", "next_port", "command", "jars", "uuid", "durability"];
 
-/// Name and text of the targets that come with this program.
+/// The name and contents of each built-in target.
 pub(crate) const SHIPPED: &[(&str, &str)] = &[
     ("millstream", include_str!("../../targets/millstream.toml")),
     ("kafka", include_str!("../../targets/kafka.toml")),
@@ -298,7 +300,7 @@ mod tests {
     fn mistakes_are_told() {
         for (text, said) in [
             ("name = \"x\"\n", "fsync"),
-            ("name = \"a b\"\nfsync = \"os\"\n", "make a name"),
+            ("name = \"a b\"\nfsync = \"os\"\n", "may contain only"),
             ("name = \"x\"\nfsync = \"sometimes\"\n", "sometimes"),
             (
                 "name = \"x\"\nfsync = \"os\"\n[start]\ncommand = \"y\"\narguments = [\"{folder}\"]\n",

@@ -1,4 +1,4 @@
-//! A folder that this program made for a target, and may therefore delete.
+//! A directory that the harness created for a target, and may therefore delete.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -7,16 +7,16 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::random;
 
-/// A folder that was not there before. Stays until it is wiped.
+/// A newly created directory. It persists until `wipe` is called.
 #[derive(Debug)]
 pub(crate) struct Folder {
     path: PathBuf,
-    /// What its mark says. Another folder of the same name does not say it.
+    /// The contents of the marker file, which distinguish this directory from another one at the same path.
     mark: String,
 }
 
 impl Folder {
-    /// Makes a new one inside `parent`.
+    /// Creates a new directory inside `parent`.
     pub(crate) fn make(parent: &Path, name: &str) -> io::Result<Self> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         fs::create_dir_all(parent)?;
@@ -33,13 +33,13 @@ impl Folder {
         &self.path
     }
 
-    /// Deletes it with all that is inside, if it is still the one that was made.
+    /// Deletes the directory recursively, if its marker file still matches.
     pub(crate) fn wipe(&self) -> io::Result<()> {
         let facts = fs::symlink_metadata(&self.path)?;
         let mark = fs::read_to_string(self.path.join(MARK));
         if !facts.is_dir() || !mark.is_ok_and(|mark| mark == self.mark) {
             let path = self.path.display();
-            let why = format!("{path} does not bear the mark of this program any more and is left alone");
+            let why = format!("not deleting {path}: its millstream-bench marker file is missing or has changed");
             return Err(io::Error::other(why));
         }
         fs::remove_dir_all(&self.path)
@@ -77,12 +77,12 @@ mod tests {
         fs::create_dir(&path).unwrap();
         fs::write(path.join("precious"), "x").unwrap();
         assert!(folder.wipe().is_err());
-        // Nor with another's mark.
+        // Nor is a directory with a different marker deleted.
         fs::write(path.join(MARK), format!("{MARK_TEXT}\nsomething else\n")).unwrap();
         assert!(folder.wipe().is_err());
         assert!(path.join("precious").exists());
 
-        // Nor through a link.
+        // Nor is a symbolic link followed.
         fs::remove_dir_all(&path).unwrap();
         std::os::unix::fs::symlink(path.with_extension("away"), &path).unwrap();
         assert!(folder.wipe().is_err());

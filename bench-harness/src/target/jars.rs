@@ -1,8 +1,8 @@
-//! Jars of other projects: which ones, their checksums, where they come from and where they stay.
+//! Downloads, verifies and caches the jars of third-party brokers.
 //!
-//! A list has a line a jar, `SHA-256  path below a Maven repository`. They are taken from the local Maven repository
-//! if they are there, else from Maven, which knows this machine's mirrors and passwords, else by curl. Whatever the
-//! way, only what has the checksum of the list is kept.
+//! A jar list has one line per jar: `SHA-256  path in a Maven repository`. Jars are copied from the local
+//! Maven repository if present. Otherwise they are downloaded by Maven, which knows this host's mirrors and
+//! credentials, or by curl. Only jars with the listed checksum are kept.
 
 use std::fs;
 use std::io::{self, Write};
@@ -15,7 +15,8 @@ use super::file::Start;
 use super::process::in_path;
 use crate::failure::Failure;
 
-/// The folder of a list's jars: the one that the environment variable names, or what `get` left.
+/// Returns the directory of a list's jars: the one in the environment variable, or the cache that `get`
+/// filled.
 pub(crate) fn find(list: &str, variable: Option<&str>) -> Result<PathBuf, Failure> {
     let named = variable.and_then(std::env::var_os).filter(|named| !named.is_empty());
     if let Some(named) = named {
@@ -23,19 +24,19 @@ pub(crate) fn find(list: &str, variable: Option<&str>) -> Result<PathBuf, Failur
         let path = PathBuf::from(named);
         let folder = fs::canonicalize(&path).ok().filter(|path| path.is_dir());
         return folder
-            .ok_or_else(|| Failure::usage(format!("{variable} = {}: no such folder", path.display())));
+            .ok_or_else(|| Failure::usage(format!("{variable} = {}: no such directory", path.display())));
     }
     let folder = kept(list)?;
     let name = list.split('-').next().unwrap_or(list);
     match folder.is_dir() {
         true => Ok(folder),
         false => Err(Failure::failed(format!(
-            "the jars of {list} are not here; fetch them with `millstream-bench target get {name}`"
+            "the jars of {list} are not installed; download them with `millstream-bench target get {name}`"
         ))),
     }
 }
 
-/// The version that the jars say which a target is started with, if they are here.
+/// Returns the version of the jars that a target would be started with, if they are installed.
 pub(crate) fn version_in_use(start: &Start) -> Option<String> {
     let folder = find(start.jars.as_ref()?, start.jars_variable.as_deref()).ok()?;
     version_of(start.version_jar.as_ref()?, &folder)
@@ -50,7 +51,7 @@ fn version_of(jar: &str, folder: &Path) -> Option<String> {
     versions.max()
 }
 
-/// Fetches what is missing. Returns the folder.
+/// Downloads the jars unless they are cached, and returns their directory.
 pub(crate) fn get(list: &str) -> Result<PathBuf, Failure> {
     let folder = kept(list)?;
     let jars = pinned(list)?;
@@ -58,7 +59,7 @@ pub(crate) fn get(list: &str) -> Result<PathBuf, Failure> {
         match jars.iter().find(|jar| !jar.is_at(&folder.join(jar.name()))) {
             None => return Ok(folder),
             Some(jar) => {
-                eprintln!("{} in {} is not what it was; fetching all again", jar.name(), folder.display())
+                eprintln!("{} in {} is missing or fails its checksum; downloading all jars again", jar.name(), folder.display())
             }
         }
         fs::remove_dir_all(&folder).map_err(|error| at(&folder, &error))?;
@@ -66,7 +67,7 @@ pub(crate) fn get(list: &str) -> Result<PathBuf, Failure> {
     let part = folder.with_extension(format!("part-{}", std::process::id()));
     fs::create_dir_all(&part).map_err(|error| at(&part, &error))?;
     let got = fill(&part, &jars, &Sources::of_this_machine());
-    // A folder of that name is complete: it gets its name last.
+    // Rename last, so that a directory with the final name is always complete.
     let got = got.and_then(|()| fs::rename(&part, &folder).map_err(|error| at(&folder, &error)));
     if got.is_err() {
         let _ = fs::remove_dir_all(&part);
@@ -78,13 +79,13 @@ fn at(path: &Path, error: &io::Error) -> Failure {
     Failure::failed(format!("{}: {error}", path.display()))
 }
 
-/// Where a list's jars are once they are here.
+/// The cache directory for a list's jars.
 fn kept(list: &str) -> Result<PathBuf, Failure> {
     let named =
         |variable: &str| std::env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute());
     let cache = named("XDG_CACHE_HOME").or_else(|| Some(named("HOME")?.join(".cache")));
     let cache =
-        cache.ok_or_else(|| Failure::failed("neither XDG_CACHE_HOME nor HOME says where to keep jars"))?;
+        cache.ok_or_else(|| Failure::failed("no cache directory for the jars: set XDG_CACHE_HOME or HOME"))?;
     Ok(cache.join("millstream-bench").join(list))
 }
 
@@ -103,7 +104,8 @@ impl Jar<'_> {
         fs::read(path).is_ok_and(|bytes| sha256(&bytes) == self.sha256)
     }
 
-    /// As a dependency without what it depends on: that is in the list, too.
+    /// The jar's Maven dependency element. Transitive dependencies are excluded, because the list has them
+    /// all.
     fn dependency(&self) -> Option<String> {
         let mut parts = self.path.rsplitn(4, '/');
         let (_, version, artifact, group) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
@@ -127,7 +129,7 @@ fn sha256(bytes: &[u8]) -> String {
     Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Where jars may come from.
+/// The available sources of jars.
 struct Sources {
     local: Option<PathBuf>,
     maven: Option<PathBuf>,
@@ -143,7 +145,7 @@ impl Sources {
         let mirror = settings.as_deref().and_then(mirror);
         Self {
             local: home.map(|home| home.join(".m2/repository")),
-            // Who names an address wants that one.
+            // An explicit MAVEN_URL takes precedence over Maven's own configuration.
             maven: in_path("mvn").filter(|_| named.is_none()),
             curl: in_path("curl"),
             url: named.or(mirror).unwrap_or_else(|| CENTRAL.to_owned()),
@@ -167,7 +169,7 @@ fn fill(folder: &Path, jars: &[Jar<'_>], sources: &Sources) -> Result<(), Failur
     }
     if !missing().is_empty() {
         eprintln!("fetching {} jars from {}", missing().len(), sources.url);
-        let no_curl = || Failure::failed("neither Maven nor curl is in PATH to fetch jars with");
+        let no_curl = || Failure::failed("downloading jars requires mvn or curl in PATH");
         let curl = sources.curl.as_ref().ok_or_else(no_curl)?;
         by_curl(curl, &sources.url, folder, &missing())
             .map_err(|error| Failure::failed(format!("{}: {error}", curl.display())))?;
@@ -176,7 +178,7 @@ fn fill(folder: &Path, jars: &[Jar<'_>], sources: &Sources) -> Result<(), Failur
         jars.iter().filter(|jar| !jar.is_at(&folder.join(jar.name()))).map(Jar::name).collect();
     match wrong.is_empty() {
         true => Ok(()),
-        false => Err(Failure::failed(format!("not what was pinned by its SHA-256: {}", wrong.join(", ")))),
+        false => Err(Failure::failed(format!("SHA-256 checksum mismatch: {}", wrong.join(", ")))),
     }
 }
 
@@ -193,7 +195,7 @@ fn by_maven(maven: &Path, folder: &Path, jars: &[&Jar<'_>]) -> io::Result<()> {
     fs::remove_file(&pom)?;
     match status?.success() {
         true => Ok(()),
-        false => Err(io::Error::other("it could not fetch all of them")),
+        false => Err(io::Error::other("failed to download some jars")),
     }
 }
 
@@ -207,14 +209,14 @@ fn by_curl(curl: &Path, url: &str, folder: &Path, jars: &[&Jar<'_>]) -> io::Resu
         let (url, output) = (url.trim_end_matches('/'), folder.join(jar.name()));
         config += &format!("url = \"{url}/{}\"\noutput = \"{}\"\n", jar.path, output.display());
     }
-    child.stdin.take().expect("piped above").write_all(config.as_bytes())?;
+    child.stdin.take().expect("stdin is piped").write_all(config.as_bytes())?;
     match child.wait()?.success() {
         true => Ok(()),
-        false => Err(io::Error::other(format!("could not fetch all of them from {url}"))),
+        false => Err(io::Error::other(format!("failed to download some jars from {url}"))),
     }
 }
 
-/// The first mirror of Maven's settings that stands for the central repository.
+/// Returns the URL of the first mirror of Maven Central in Maven's settings.
 fn mirror(settings: &str) -> Option<String> {
     let mut text = settings.to_owned();
     while let Some(begin) = text.find("<!--") {
@@ -276,7 +278,7 @@ mod tests {
             fs::write(folder.join(name), "").unwrap();
         }
         assert_eq!(version_of("kafka_2.13", &folder).as_deref(), Some("4.3.1"));
-        assert_eq!(version_of("kafka", &folder), None, "another jar's name begins like it");
+        assert_eq!(version_of("kafka", &folder), None, "a jar whose name only starts the same must not match");
         fs::remove_dir_all(folder).unwrap();
     }
 
@@ -306,7 +308,7 @@ mod tests {
             let remote = Sources { local: None, maven: None, curl: Some(curl), url };
             fill(&folder, &good, &remote).unwrap();
             fs::remove_file(folder.join("b-1.jar")).unwrap();
-            let Err(Failure::Failed(why)) = fill(&folder, &bad, &remote) else { panic!("it was changed") };
+            let Err(Failure::Failed(why)) = fill(&folder, &bad, &remote) else { panic!("expected a checksum mismatch") };
             assert!(why.contains("b-1.jar"), "{why}");
         }
         fs::remove_dir_all(folder).unwrap();

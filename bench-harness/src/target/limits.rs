@@ -1,8 +1,8 @@
-//! What a target may use of the machine, and what really keeps it to that.
+//! Resource limits of a target, and their enforcement.
 //!
-//! CPUs by affinity and open files by rlimit are inherited, so they are set on this thread while it starts the
-//! broker. Memory needs a control group; where none may be made, the limit is on private memory (RLIMIT_DATA),
-//! which leaves the page cache out.
+//! CPU affinity and the open-file rlimit are inherited, so they are set on this thread while it spawns the
+//! broker. Memory is limited by a cgroup. If none can be created, `RLIMIT_DATA` is used, which excludes the
+//! page cache.
 
 use std::fs;
 use std::io;
@@ -17,13 +17,13 @@ use crate::result::Limit;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Limits {
-    /// CPUs of the broker, as in 0-3,6
+    /// CPUs to pin the broker to, as in 0-3,6
     #[arg(long, value_name = "LIST")]
     pub(crate) cpus: Option<String>,
-    /// Memory of the broker, its page cache included where a control group can be made
+    /// Memory limit of the broker; includes its page cache if a cgroup can be created
     #[arg(long, value_name = "MIB")]
     pub(crate) memory_mib: Option<u64>,
-    /// Files and sockets that the broker may have open
+    /// Maximum number of files and sockets that the broker may have open
     #[arg(long, value_name = "N")]
     pub(crate) open_files: Option<u64>,
 }
@@ -33,7 +33,7 @@ impl Limits {
         self.cpu_list().map(|_| ())
     }
 
-    /// These, where they say something, else those.
+    /// Returns these limits, with unset ones taken from `defaults`.
     pub(crate) fn over(&self, those: &Self) -> Self {
         Self {
             cpus: self.cpus.clone().or_else(|| those.cpus.clone()),
@@ -45,7 +45,7 @@ impl Limits {
     fn cpu_list(&self) -> Result<Option<Vec<usize>>, String> {
         let Some(text) = &self.cpus else { return Ok(None) };
         parsed_cpus(text).map(Some).ok_or_else(|| {
-            format!("cpus = {text:?}: a list as in 0-3,6 is asked, {} at most", CpuSet::MAX_CPU - 1)
+            format!("cpus = {text:?}: expected a list such as 0-3,6, with CPU numbers up to {}", CpuSet::MAX_CPU - 1)
         })
     }
 }
@@ -65,7 +65,7 @@ fn parsed_cpus(text: &str) -> Option<Vec<usize>> {
     Some(cpus)
 }
 
-/// Limits in force on a broker; what was made for them goes when this is dropped.
+/// The limits in force on a broker. Dropping this removes their cgroup.
 #[derive(Default)]
 pub(crate) struct Applied {
     pub(crate) limits: Vec<Limit>,
@@ -74,14 +74,14 @@ pub(crate) struct Applied {
 
 impl Drop for Applied {
     fn drop(&mut self) {
-        // A group with a process in it stays: it can only be removed empty, and says so.
+        // This fails, harmlessly, if the cgroup still has a process.
         if let Some(group) = &self.group {
             let _ = fs::remove_dir(group);
         }
     }
 }
 
-/// Starts a process, which `pid_of` tells from what `spawn` returns, under the limits.
+/// Calls `spawn` to start a process under the limits. `pid_of` extracts the process ID from its result.
 pub(crate) fn spawn_under<T>(
     limits: &Limits,
     spawn: impl FnOnce() -> io::Result<T>,
@@ -100,7 +100,7 @@ pub(crate) fn spawn_under<T>(
         applied.limits.push(Limit { of: "open-files".into(), asked: asked.to_string(), applied: how });
     }
     let spawned = spawn();
-    // What was inherited by now is ours no more. Neither can fail: both give back what was allowed before.
+    // Restore this process's settings. Neither call can fail, because both values were allowed before.
     let _ = sched_setaffinity(None, &before);
     let _ = setrlimit(Resource::Nofile, files);
     let spawned = spawned?;
@@ -111,12 +111,12 @@ pub(crate) fn spawn_under<T>(
     Ok((spawned, applied))
 }
 
-/// None where one of them is not there or not allowed.
+/// Sets this thread's CPU affinity. Returns `None` if a CPU does not exist or is not allowed.
 fn set_cpus(cpus: &[usize]) -> Option<()> {
     let mut set = CpuSet::new();
     cpus.iter().for_each(|cpu| set.set(*cpu));
     sched_setaffinity(None, &set).ok()?;
-    // The kernel silently leaves out what does not exist.
+    // The kernel silently ignores CPUs that do not exist.
     let kept = sched_getaffinity(None).ok()?;
     cpus.iter().all(|cpu| kept.is_set(*cpu)).then_some(())
 }
@@ -136,7 +136,7 @@ fn limit_memory(pid: u32, bytes: u64, applied: &mut Applied) -> Option<String> {
     Some("RLIMIT_DATA, page cache not included".into())
 }
 
-/// A control group (version 2) with the process in it, if this process may make one that limits memory.
+/// Creates a cgroup (v2) with a memory limit and moves the process into it, if permitted.
 fn made_group(pid: u32, bytes: u64) -> Option<PathBuf> {
     let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
     let own = fs::read_to_string("/proc/self/cgroup").ok()?;
@@ -151,15 +151,15 @@ fn made_group(pid: u32, bytes: u64) -> Option<PathBuf> {
 }
 
 fn fill_group(group: &Path, pid: u32, bytes: u64) -> io::Result<()> {
-    // Only there if the parent hands the memory controller down.
+    // This file exists only if the parent delegates the memory controller.
     fs::File::options().write(true).open(group.join("memory.max"))?;
     fs::write(group.join("memory.max"), bytes.to_string())?;
-    // Swapped-out memory would not count.
+    // Disable swap, because swapped-out memory would not count towards the limit.
     let _ = fs::write(group.join("memory.swap.max"), "0");
     fs::write(group.join("cgroup.procs"), pid.to_string())
 }
 
-/// Where this process's own group of version 2 is, from /proc/self/mountinfo and /proc/self/cgroup.
+/// Returns the path of this process's cgroup (v2), from /proc/self/mountinfo and /proc/self/cgroup.
 fn own_group(mounts: &str, own: &str) -> Option<PathBuf> {
     let mount = mounts.lines().find_map(|line| {
         let (place, kind) = line.split_once(" - ")?;
@@ -217,7 +217,7 @@ mod tests {
             assert!(limit.applied.is_none() || said.contains(expected), "{limit:?}: {said}");
         }
         assert_eq!(applied.limits.len(), 3);
-        // Ours are as before.
+        // This process's own limits are restored.
         assert!(getrlimit(Resource::Nofile).current != Some(512));
     }
 }

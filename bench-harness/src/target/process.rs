@@ -1,4 +1,4 @@
-//! One broker under test, from a fresh folder to none.
+//! The life cycle of a broker under test, from creating its directory to deleting it.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -23,14 +23,15 @@ use crate::random;
 use crate::result::TargetFacts;
 use crate::stop;
 
-/// A broker that answers, or that is between a kill and the next start. Dropped, it is killed and its folder wiped.
+/// A broker that is running, or that was killed and awaits a restart. If the harness started it, dropping
+/// this kills it and deletes its directory.
 pub(crate) struct Running {
     target: Target,
     facts: TargetFacts,
     own: Option<Own>,
 }
 
-/// What there is of a broker that this program started.
+/// The process and files of a broker that the harness started.
 struct Own {
     folder: Folder,
     command: PathBuf,
@@ -41,7 +42,7 @@ struct Own {
 }
 
 impl Running {
-    /// On a fresh folder; returns when it answers.
+    /// Starts the broker in a fresh directory, or attaches to an external one. Returns once it responds.
     pub(crate) fn start(target: &Target, limits: &Limits, place: &Place) -> Result<Self, Failure> {
         let facts = TargetFacts {
             name: target.label.clone(),
@@ -64,18 +65,18 @@ impl Running {
         let Some(bootstrap) = &self.target.bootstrap else {
             let label = &self.target.label;
             return Err(Failure::usage(format!(
-                "{label}: say where it runs, as in {label},bootstrap=HOST:PORT"
+                "{label}: an external broker needs an address, as in {label},bootstrap=HOST:PORT"
             )));
         };
         self.facts.bootstrap.clone_from(bootstrap);
         self.facts.pid = self.target.pids.first().copied();
         let asked = Wire::connect(bootstrap, EXTERNAL_PATIENCE).and_then(|mut wire| wire.api_versions());
         asked.map_err(|error| {
-            Failure::failed(format!("{}: no answer from {bootstrap}: {error}", self.facts.name))
+            Failure::failed(format!("{}: no response from {bootstrap}: {error}", self.facts.name))
         })
     }
 
-    /// Folder, files, and what a fresh folder needs done.
+    /// Creates the directory and the configuration files, and runs the `prepare` commands.
     fn make_ready(&mut self, start: &Start, place: &Place) -> Result<(), Failure> {
         let label = self.facts.name.clone();
         let failed = |error: io::Error| Failure::failed(format!("{label}: {error}"));
@@ -104,7 +105,7 @@ impl Running {
             path.parent().map_or(Ok(()), fs::create_dir_all).map_err(failed)?;
             fs::write(path, filled(&file.text, &own.words)).map_err(failed)?;
         }
-        // From here on a failure wipes the folder.
+        // From here on, a failure deletes the directory.
         let own = self.own.insert(own);
         for prepare in &start.prepare {
             own.prepare(prepare, start).map_err(|error| Failure::failed(format!("{label}: {error}")))?;
@@ -113,8 +114,8 @@ impl Running {
     }
 
     fn spawn(&mut self, limits: &Limits) -> Result<(), Failure> {
-        let start = self.target.file.start.as_ref().expect("only what has a start is spawned");
-        let own = self.own.as_mut().expect("made ready before");
+        let start = self.target.file.start.as_ref().expect("only a target with a [start] section is spawned");
+        let own = self.own.as_mut().expect("the directory was prepared before");
         let label = &self.facts.name;
         let began = Instant::now();
         let (child, applied) =
@@ -135,7 +136,7 @@ impl Running {
         &self.facts
     }
 
-    /// More than one of a cluster that runs already.
+    /// The broker's process ID, or those of an external cluster.
     pub(crate) fn pids(&self) -> Vec<u32> {
         if self.target.pids.is_empty() {
             self.facts.pid.into_iter().collect()
@@ -144,44 +145,45 @@ impl Running {
         }
     }
 
-    /// What its disk is found by.
+    /// The broker's data directory, which identifies its disk.
     pub(crate) fn folder(&self) -> Option<&Path> {
         self.own.as_ref().map(|own| own.folder.path()).or(self.target.data.as_deref())
     }
 
-    /// Why it does not run any more; None while it does.
+    /// Why the broker is no longer running; `None` while it runs.
     pub(crate) fn ended(&mut self) -> Option<String> {
         match &mut self.own {
             Some(own) => own.ended().map(|why| format!("{} {why}", self.facts.name)),
             None => {
                 let asked = Wire::connect(&self.facts.bootstrap, EXTERNAL_PATIENCE)
                     .and_then(|mut wire| wire.api_versions());
-                asked.err().map(|error| format!("{} does not answer any more: {error}", self.facts.name))
+                asked.err().map(|error| format!("{} no longer responds: {error}", self.facts.name))
             }
         }
     }
 
-    /// The end of what it said, with where all of it is.
+    /// The last lines of the broker's log, with the log's path.
     pub(crate) fn last_words(&self) -> String {
         self.own.as_ref().map(Own::last_lines).unwrap_or_default()
     }
 
-    /// As a crash: nothing is finished. What the operating system has taken stays, as after a crash of the process.
+    /// Kills the broker with SIGKILL, to simulate a crash. Data in the page cache survives.
     pub(crate) fn kill(&mut self) -> Result<(), Failure> {
         let label = &self.facts.name;
-        let not_ours = || Failure::usage(format!("{label} was not started here and is not killed"));
+        let not_ours = || Failure::usage(format!("cannot kill {label}: it is an external broker"));
         let child = self.own.as_mut().ok_or_else(not_ours)?.child.take();
-        let mut child = child.ok_or_else(|| Failure::failed(format!("{label} does not run")))?;
+        let mut child = child.ok_or_else(|| Failure::failed(format!("{label} is not running")))?;
         let killed = child.kill().and_then(|()| child.wait());
-        killed.map(|_| ()).map_err(|error| Failure::failed(format!("{label} cannot be killed: {error}")))
+        killed.map(|_| ()).map_err(|error| Failure::failed(format!("failed to kill {label}: {error}")))
     }
 
-    /// On the same folder and port, as it is. Returns when it answers; `facts` has the time.
+    /// Restarts the broker with the same directory and port. Returns once it responds; `facts` has the
+    /// startup time.
     pub(crate) fn start_again(&mut self, limits: &Limits) -> Result<(), Failure> {
         self.spawn(limits)
     }
 
-    /// As an operator stops it, and killed if it has not ended by then. Its folder is gone afterwards.
+    /// Stops the broker with SIGTERM, kills it after the stop timeout, and deletes its directory.
     pub(crate) fn stop(mut self) -> Result<(), Failure> {
         let Some(mut own) = self.own.take() else { return Ok(()) };
         let patience = Duration::from_secs_f64(self.target.file.stop.patience_s);
@@ -220,7 +222,8 @@ impl Own {
         }
     }
 
-    /// The broker's command. If there is a way, it dies with this program, however this program ends.
+    /// Builds the broker's command. If `setpriv` is available, the broker is killed whenever this program
+    /// exits.
     fn broker(&self, start: &Start) -> io::Result<Command> {
         let mut command = match in_path("setpriv") {
             Some(setpriv) => {
@@ -242,7 +245,8 @@ impl Own {
         }
         command.envs(start.environment.iter().map(|(name, value)| (name, filled(value, &self.words))));
         command.current_dir(self.folder.path());
-        // A terminal's Ctrl-C is for this program, which then stops the broker.
+        // Use a separate process group, so that Ctrl-C reaches only this program, which then stops the
+        // broker.
         command.process_group(0);
         Ok(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log))
     }
@@ -254,21 +258,21 @@ impl Own {
                 return Err(why + &self.last_lines());
             }
             if stop::was_told() {
-                return Err("was not waited for: told to stop".to_owned());
+                return Err("was still starting when a stop signal arrived".to_owned());
             }
             let asked = Wire::connect(&address, ANSWER_PATIENCE).and_then(|mut wire| wire.api_versions());
             match asked {
                 Ok(()) => return Ok(()),
                 Err(error) if began.elapsed() >= patience => {
                     let (waited, last) = (patience.as_secs_f64(), self.last_lines());
-                    return Err(format!("does not answer within {waited} s ({error}){last}"));
+                    return Err(format!("did not respond within {waited} s ({error}){last}"));
                 }
                 Err(_) => thread::sleep(POLL),
             }
         }
     }
 
-    /// None while it runs.
+    /// Describes how the process exited; `None` while it runs.
     fn ended(&mut self) -> Option<String> {
         match self.child.as_mut()?.try_wait() {
             Ok(None) => None,
@@ -280,7 +284,7 @@ impl Own {
     fn stop(&mut self, patience: Duration) -> Result<(), String> {
         let Some(mut child) = self.child.take() else { return Ok(()) };
         let began = Instant::now();
-        // Gone already is as good.
+        // An error means that the process has already exited.
         let _ = kill_process(Pid::from_child(&child), Signal::TERM);
         while began.elapsed() < patience {
             match child.try_wait() {
@@ -300,26 +304,26 @@ impl Own {
         let lines: Vec<&str> = said.lines().filter(|line| !line.trim().is_empty()).collect();
         let last = &lines[lines.len().saturating_sub(SAID_LINES)..];
         match last {
-            [] => format!("; it said nothing ({})", self.log.display()),
-            last => format!("; the end of {}:\n  {}", self.log.display(), last.join("\n  ")),
+            [] => format!("; its log is empty ({})", self.log.display()),
+            last => format!("; last lines of {}:\n  {}", self.log.display(), last.join("\n  ")),
         }
     }
 }
 
 fn ending(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
-        (Some(code), _) => format!("ended with exit code {code}"),
-        (None, Some(signal)) => format!("was ended by signal {signal}"),
-        (None, None) => "ended".into(),
+        (Some(code), _) => format!("exited with code {code}"),
+        (None, Some(signal)) => format!("was killed by signal {signal}"),
+        (None, None) => "exited".into(),
     }
 }
 
-/// The path of a target's command.
+/// Resolves the path of a target's command.
 pub(crate) fn find_command(start: &Start) -> Result<PathBuf, Failure> {
     let named = start.command_variable.as_ref().and_then(std::env::var_os).filter(|named| !named.is_empty());
     if let Some(named) = named {
         let path = PathBuf::from(named);
-        // It is started in another folder.
+        // Make the path absolute, because the broker runs in another directory.
         return fs::canonicalize(&path)
             .map_err(|error| Failure::usage(format!("cannot start {}: {error}", path.display())));
     }
@@ -335,13 +339,13 @@ pub(crate) fn find_command(start: &Start) -> Result<PathBuf, Failure> {
     let Some(found) = found else {
         let name = &start.command;
         let hint = match (&start.command_variable, start.java_at_least) {
-            (Some(variable), _) => format!(" beside millstream-bench or in PATH, and {variable} is not set"),
+            (Some(variable), _) => format!(" next to millstream-bench or in PATH, and {variable} is not set"),
             (None, Some(version)) => {
-                format!("; Java {version} or a later one is needed, in PATH or at JAVA_HOME")
+                format!("; install Java {version} or newer in PATH or at JAVA_HOME")
             }
             (None, None) => " in PATH".into(),
         };
-        return Err(Failure::failed(format!("there is no `{name}`{hint}")));
+        return Err(Failure::failed(format!("cannot find `{name}`{hint}")));
     };
     match start.java_at_least {
         Some(least) => check_java(&found, least).map(|()| found),
@@ -357,13 +361,14 @@ fn check_java(java: &Path, least: u32) -> Result<(), Failure> {
         Some(version) if version >= least => Ok(()),
         Some(version) => {
             let java = java.display();
-            Err(Failure::failed(format!("{java} is Java {version}; Java {least} or a later one is needed")))
+            Err(Failure::failed(format!("{java} is Java {version}; Java {least} or newer is required")))
         }
-        None => Err(Failure::failed(format!("{} -version says no version: {}", java.display(), said.trim()))),
+        None => Err(Failure::failed(format!("cannot parse the output of {} -version: {}", java.display(), said.trim()))),
     }
 }
 
-/// `openjdk version "17.0.15" 2025-04-15`; before 9 it was "1.8.0".
+/// Parses the major version from `openjdk version "17.0.15" 2025-04-15`. Before Java 9 the format was
+/// "1.8.0".
 fn java_version(said: &str) -> Option<u32> {
     let version = said.split('"').nth(1)?;
     let mut parts = version.split(['.', '-', '+', '_']);
@@ -382,7 +387,8 @@ fn is_executable(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|facts| facts.is_file() && facts.permissions().mode() & 0o111 != 0)
 }
 
-/// A port that is free, as is the one above it, and that the kernel gives to no outgoing connection meanwhile.
+/// Finds two adjacent free ports below the ephemeral range, so that no outgoing connection takes them
+/// meanwhile.
 fn free_port() -> io::Result<u16> {
     let mut seed = u64::from(std::process::id());
     for byte in random::new_id().0 {
@@ -395,17 +401,17 @@ fn free_port() -> io::Result<u16> {
             return Ok(port);
         }
     }
-    Err(io::Error::other(format!("no two free ports beside each other in {PORT_ATTEMPTS} tries")))
+    Err(io::Error::other(format!("found no two adjacent free ports in {PORT_ATTEMPTS} attempts")))
 }
 
 const PORT_FIRST: u16 = 12_000;
 const PORT_COUNT: u64 = 10_000;
 const PORT_ATTEMPTS: u64 = 100;
-/// Between looks at a broker that starts or stops.
+/// The polling interval while a broker starts or stops.
 const POLL: Duration = Duration::from_millis(2);
-/// One try's; a starting broker may accept a connection long before it answers.
+/// The timeout of one readiness probe. A starting broker may accept connections long before it responds.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
 const EXTERNAL_PATIENCE: Duration = Duration::from_secs(10);
-/// What is shown of the log of a broker that failed.
+/// How much of a failed broker's log is shown.
 const SAID_LINES: usize = 20;
 const SAID_BYTES: usize = 64 << 10;

@@ -1,4 +1,4 @@
-//! A broker's life, with this test's own binary as the broker.
+//! Tests of a broker's life cycle, with this test binary acting as the broker.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -12,7 +12,7 @@ use protocol::primitives::Reader;
 
 use super::*;
 
-/// Not a test of anything when run by hand: started again by the tests below, it is a broker that answers.
+/// Not a real test. The tests below re-execute this binary, and this function then acts as a fake broker.
 #[test]
 fn serves_where_it_is_told_to() {
     let Ok(address) = std::env::var("FAKE_BROKER_LISTENS") else { return };
@@ -33,7 +33,7 @@ fn serves_where_it_is_told_to() {
     }
 }
 
-/// A target whose broker this test's binary is.
+/// Returns a target that runs this test binary as its broker.
 pub(crate) fn fake(arguments: &str, more: &str) -> Target {
     let own = std::env::current_exe().unwrap();
     let text = format!(
@@ -62,7 +62,7 @@ fn place(scratch: &Path) -> Place {
     Place { scratch: scratch.join("data"), log: scratch.join("log") }
 }
 
-pub(crate) const SERVE: &str = "\"--exact\", \"target::tests::serves_where_it_is_told_to\", \"--nocapture\"";
+pub(crate) const SERVE: &str = "\"--exact\", \"target::tests::fake_broker_main\", \"--nocapture\"";
 
 #[test]
 fn a_broker_starts_is_killed_starts_again_and_stops() {
@@ -97,15 +97,15 @@ fn what_is_dropped_is_killed_and_wiped() {
 #[test]
 fn a_broker_that_ends_or_stays_silent_is_told_with_what_it_said() {
     for (arguments, said) in
-        [("\"--no-such-option\"", "ended with exit code"), ("\"--exact\", \"none\"", "0 passed")]
+        [("\"--no-such-option\"", "exited with code"), ("\"--exact\", \"none\"", "0 passed")]
     {
         let scratch = scratch("ends");
         let target = fake(arguments, "");
         let Err(Failure::Failed(why)) = Running::start(&target, &Limits::default(), &place(&scratch)) else {
-            panic!("{arguments}: it cannot have served")
+            panic!("{arguments}: the start must fail")
         };
         assert!(why.contains(said) && why.contains("log"), "{why}");
-        // Nothing of it is left but what it said.
+        // Only the log remains.
         assert_eq!(fs::read_dir(scratch.join("data")).unwrap().count(), 0);
         fs::remove_dir_all(scratch).unwrap();
     }
@@ -114,9 +114,9 @@ fn a_broker_that_ends_or_stays_silent_is_told_with_what_it_said() {
     let start = target.file.start.as_mut().unwrap();
     (start.command, start.arguments, start.ready_patience_s) = ("sleep".into(), vec!["60".into()], 0.2);
     let Err(Failure::Failed(why)) = Running::start(&target, &Limits::default(), &place(&scratch)) else {
-        panic!("it cannot have served")
+        panic!("the start must time out")
     };
-    assert!(why.contains("does not answer within 0.2 s") && why.contains("said nothing"), "{why}");
+    assert!(why.contains("did not respond within 0.2 s") && why.contains("log is empty"), "{why}");
     fs::remove_dir_all(scratch).unwrap();
 }
 
@@ -128,13 +128,13 @@ fn what_was_not_started_here_is_not_killed() {
     let target = Target::parse(&format!("external,bootstrap={address},fsync=os,label=other")).unwrap();
     let scratch = scratch("external");
     let Err(Failure::Failed(why)) = Running::start(&target, &Limits::default(), &place(&scratch)) else {
-        panic!("nobody listens there")
+        panic!("attaching to a closed port must fail")
     };
-    assert!(why.contains("no answer"), "{why}");
+    assert!(why.contains("no response"), "{why}");
     let Err(Failure::Usage(why)) =
         Running::start(&Target::parse("external").unwrap(), &Limits::default(), &place(&scratch))
     else {
-        panic!("it is not known where it runs")
+        panic!("an external target without an address must be rejected")
     };
     assert!(why.contains("bootstrap=HOST:PORT"), "{why}");
     fs::remove_dir_all(scratch).unwrap();
@@ -150,7 +150,7 @@ fn a_target_is_named_with_what_differs_from_its_file() {
     {
         assert!(matches!(Target::parse(wrong), Err(Failure::Usage(_))), "{wrong}");
     }
-    // Its file does not say how.
+    // The target file has no `[durability]` entry for this policy.
     assert!(Target::parse("kafka,fsync=unknown").is_err());
 }
 

@@ -1,4 +1,4 @@
-//! One question at a time over a blocking connection: for what is asked beside the load.
+//! A minimal blocking Kafka client, for readiness probes and the `recovery` command.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -22,9 +22,9 @@ pub(crate) struct Wire {
 }
 
 impl Wire {
-    /// `patience` is that of each step from now on.
+    /// Connects. `timeout` applies to connecting and to each later read and write.
     pub(crate) fn connect(address: &str, patience: Duration) -> io::Result<Self> {
-        let mut last = io::Error::other(format!("{address} names no address"));
+        let mut last = io::Error::other(format!("{address} resolves to no address"));
         for address in address.to_socket_addrs()? {
             match TcpStream::connect_timeout(&address, patience) {
                 Ok(stream) => {
@@ -44,7 +44,7 @@ impl Wire {
         self.hear(version)
     }
 
-    /// What the answer is to is for the caller to remember: they come in order.
+    /// Sends a request without waiting. Responses arrive in order, and the caller must match them.
     pub(crate) fn send<Q: Message>(&mut self, version: i16, request: &Q) -> io::Result<()> {
         let key = Q::KEY.and_then(ApiKey::from_i16).expect("only requests are sent");
         self.correlation_id = self.correlation_id.wrapping_add(1);
@@ -55,7 +55,7 @@ impl Wire {
     }
 
     pub(crate) fn hear<A: Message>(&mut self, version: i16) -> io::Result<A> {
-        let key = A::KEY.and_then(ApiKey::from_i16).expect("only responses are heard");
+        let key = A::KEY.and_then(ApiKey::from_i16).expect("only responses are received");
         let mut prefix = [0; LENGTH_BYTES];
         self.stream.read_exact(&mut prefix)?;
         let len = frame_len(prefix, ANSWER_BYTES_MAX).map_err(io::Error::other)?;
@@ -67,7 +67,7 @@ impl Wire {
         A::decode(&mut reader, version).map_err(malformed)
     }
 
-    /// Whether it is a broker that serves.
+    /// Sends ApiVersions to check that the broker is serving.
     pub(crate) fn api_versions(&mut self) -> io::Result<()> {
         let answer: ApiVersionsResponse = self.ask(0, &ApiVersionsRequest::default())?;
         checked("ApiVersions", answer.error_code)
@@ -85,7 +85,7 @@ impl Wire {
         checked("CreateTopics", only(answer.topics)?.error_code)
     }
 
-    /// Sends a batch for acks=all; [`Self::acknowledged`] is to be called for it.
+    /// Sends a batch with acks=all. Call [`Self::wait_for_ack`] for its response.
     pub(crate) fn produce(&mut self, topic: &str, partition: i32, batch: bytes::Bytes) -> io::Result<()> {
         let partition_data = vec![PartitionProduceData { index: partition, records: Some(batch) }];
         let topic = TopicProduceData { name: topic.to_owned(), partition_data, ..Default::default() };
@@ -94,7 +94,7 @@ impl Wire {
         self.send(PRODUCE_VERSION, &request)
     }
 
-    /// Waits for the answer to the first batch that was not answered: its partition and base offset.
+    /// Waits for the oldest outstanding Produce response, and returns its partition and base offset.
     pub(crate) fn acknowledged(&mut self) -> io::Result<(i32, i64)> {
         let answer: ProduceResponse = self.hear(PRODUCE_VERSION)?;
         let answer = only(only(answer.responses)?.partition_responses)?;
@@ -106,17 +106,17 @@ impl Wire {
 fn checked(what: &str, error_code: i16) -> io::Result<()> {
     match ErrorCode(error_code) {
         ErrorCode::NONE => Ok(()),
-        code => Err(io::Error::other(format!("{what} is answered with {}", code.name()))),
+        code => Err(io::Error::other(format!("{what} failed with {}", code.name()))),
     }
 }
 
 fn only<T>(mut answers: Vec<T>) -> io::Result<T> {
     match answers.len() {
         1 => Ok(answers.remove(0)),
-        count => Err(io::Error::other(format!("{count} answers to one question"))),
+        count => Err(io::Error::other(format!("expected one result in the response, got {count}"))),
     }
 }
 
-/// Topics by name, headers flexible, and known to every broker of the last years.
+/// A flexible version that identifies topics by name, and that all recent brokers support.
 const PRODUCE_VERSION: i16 = 9;
 const ANSWER_BYTES_MAX: usize = 16 << 20;

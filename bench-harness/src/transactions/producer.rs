@@ -1,5 +1,5 @@
-//! One producer on a thread of its own, by the protocol in which each transaction has an epoch of its own (KIP-890). It asks one thing
-//! after the other, as clients do that commit what they have just written.
+//! A transactional producer on its own thread, using the KIP-890 protocol, which bumps the epoch for each
+//! transaction. It sends one request at a time, like a client that commits right after writing.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -24,18 +24,18 @@ use crate::clock;
 use crate::latency::{self, Histogram};
 use crate::stop;
 
-/// The newest versions that name topics.
+/// The newest versions that identify topics by name.
 const PRODUCE_MAX: i16 = 12;
 pub(super) const FETCH_MAX: i16 = 12;
 const OFFSETS_MAX: i16 = 5;
-/// The newest that name one coordinator.
+/// The newest FindCoordinator version with a single key.
 const FIND_MAX: i16 = 3;
 const TRANSACTION: i8 = 1;
 const GROUP: i8 = 0;
 
-/// As Kafka's own client, which asks sooner than usual when a transaction before is not over yet.
+/// As in Kafka's client, which uses this short backoff while the previous transaction is still completing.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Records of the input, in each partition. It is read over and over.
+/// Records per partition of the input topic, which is read repeatedly.
 const INPUT_RECORDS: i64 = 10_000;
 const TIMEOUT_MS: i32 = 60_000;
 
@@ -52,18 +52,18 @@ pub(super) struct Producer {
     told: Told,
 }
 
-/// What came of it, in the measured time.
+/// A producer's results. Counts and latencies cover the measurement window.
 pub(super) struct Told {
     pub(super) committed: u64,
     pub(super) aborted: u64,
     pub(super) transaction: Histogram,
     pub(super) commit: Histogram,
     pub(super) again: BTreeMap<&'static str, u64>,
-    /// Of each transaction from the first on, measured or not: whether it was committed.
+    /// Whether each transaction was committed, including those outside the measurement window.
     pub(super) ledger: Vec<bool>,
 }
 
-/// Where a record belongs: producer, transaction, and which of that one's.
+/// Builds a record value that holds the producer, the transaction and the record's index in it.
 pub(super) fn stamp(producer: u32, transaction: u32, at: u32, size: u32) -> Vec<u8> {
     let mut value = Vec::with_capacity(size as usize);
     for part in [producer, transaction, at] {
@@ -101,13 +101,13 @@ impl Producer {
             },
         };
         for (key, key_type) in [(it.id.clone(), TRANSACTION), (it.topics[0].clone(), GROUP)] {
-            it.until_taken("nobody coordinates it", |it| {
+            it.until_taken("failed to find the coordinator", |it| {
                 let request = FindCoordinatorRequest { key: key.clone(), key_type, ..Default::default() };
                 let answer: FindCoordinatorResponse = it.connection.ask(&request, FIND_MAX)?;
                 Ok(answer.error_code)
             })?;
         }
-        it.until_taken("no producer id", |it| {
+        it.until_taken("failed to get a producer ID", |it| {
             let transactional_id = Some(it.id.clone());
             let request = InitProducerIdRequest {
                 transactional_id,
@@ -125,7 +125,7 @@ impl Producer {
     pub(super) fn run(mut self, times: Times) -> Result<Told, ClientError> {
         let pace_ns =
             self.load.rate.map(|rate| f64::from(self.load.producers) * clock::NS_PER_S as f64 / rate);
-        // Producers take turns.
+        // Stagger the producers' schedules.
         let offset = f64::from(self.number) / f64::from(self.load.producers);
         for at in 0_u32.. {
             let due_ns = pace_ns.map(|pace| times.begin_ns + ((f64::from(at) + offset) * pace) as i64);
@@ -169,7 +169,7 @@ impl Producer {
         Ok(())
     }
 
-    /// Reads as much as a transaction is made of.
+    /// Fetches one transaction's worth of input records.
     fn read(&mut self) -> Result<(), ClientError> {
         let (index, wanted) = (self.own_partition(), i64::from(self.load.records));
         if self.input_offset + wanted > INPUT_RECORDS {
@@ -200,7 +200,7 @@ impl Producer {
         Ok(())
     }
 
-    /// Of the input.
+    /// The input partition that this producer reads.
     fn own_partition(&self) -> i32 {
         (self.number % self.load.partitions) as i32
     }
@@ -225,7 +225,7 @@ impl Producer {
             *sequence += values.len() as i32;
             left.push(PartitionProduceData { index: *index, records: Some(batch(header, values)) });
         }
-        self.until_taken("records are refused", |it| {
+        self.until_taken("failed to produce records", |it| {
             let topic = TopicProduceData {
                 name: it.topics[0].clone(),
                 partition_data: left.clone(),
@@ -268,7 +268,7 @@ impl Producer {
             topics: vec![topic],
             ..Default::default()
         };
-        self.until_taken("the offset is refused", |it| {
+        self.until_taken("failed to commit the offset", |it| {
             let answer: TxnOffsetCommitResponse = it.connection.ask(&request, OFFSETS_MAX)?;
             Ok(answer
                 .topics
@@ -285,7 +285,7 @@ impl Producer {
             producer_epoch: self.epoch,
             committed,
         };
-        self.until_taken("the transaction cannot end", |it| {
+        self.until_taken("EndTxn failed", |it| {
             let answer: EndTxnResponse = it.connection.ask(&request, PRODUCE_MAX)?;
             if answer.error_code == 0
                 && (answer.producer_id, answer.producer_epoch) != (it.producer_id, it.epoch)
@@ -297,7 +297,7 @@ impl Producer {
         })
     }
 
-    /// Asks until the answer is no error that passes.
+    /// Calls `send` until it succeeds, fails with a non-retriable error, or times out.
     fn until_taken(
         &mut self,
         what: &str,
@@ -322,12 +322,12 @@ impl Producer {
 fn batch(header: BatchHeader, values: &[Vec<u8>]) -> Bytes {
     let mut batch = BatchBuilder::new(header);
     for value in values {
-        batch.append(clock::wall_ms(), None, Some(value), &[]).expect("a batch of a transaction is no 2 GiB");
+        batch.append(clock::wall_ms(), None, Some(value), &[]).expect("a transaction's batch is smaller than 2 GiB");
     }
-    batch.build().expect("a batch of a transaction is no 2 GiB").into()
+    batch.build().expect("a transaction's batch is smaller than 2 GiB").into()
 }
 
-/// Writes what is to be read.
+/// Fills the input topic.
 pub(super) fn fill(bootstrap: &str, topic: &str, load: &Load) -> Result<(), ClientError> {
     const BATCH: i64 = 500;
     let first = bootstrap.split(',').next().unwrap_or_default();
@@ -350,7 +350,7 @@ pub(super) fn fill(bootstrap: &str, topic: &str, load: &Load) -> Result<(), Clie
                 .first()
                 .and_then(|topic| topic.partition_responses.first())
                 .map_or(-1, |it| it.error_code);
-            ClientError::check(code, None, || "the input cannot be written".to_owned())?;
+            ClientError::check(code, None, || "failed to write the input topic".to_owned())?;
         }
     }
     Ok(())

@@ -1,4 +1,5 @@
-//! Reads all committed records: each that a producer was told of has to be there, once, and no other.
+//! Reads the topic with `read_committed`, and checks that it has every committed record exactly once and no
+//! others.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -17,7 +18,7 @@ use crate::client::error::ClientError;
 
 const FETCH_BYTES: i32 = 16 << 20;
 
-/// What is wrong, if something is.
+/// Returns a description of the first discrepancy, if any.
 pub(super) fn check(
     bootstrap: &str,
     topic: &str,
@@ -40,13 +41,14 @@ fn compare(load: &Load, told: &[Told], mut found: BTreeMap<(u32, u32), u32>) -> 
             let wanted = if *is_committed { load.records } else { 0 };
             if count != wanted {
                 return Some(format!(
-                    "of transaction {transaction} of producer {producer} there are {count} records instead of {wanted}"
+                    "transaction {transaction} of producer {producer} has {count} visible records \
+                     instead of {wanted}"
                 ));
             }
         }
     }
     let ((producer, transaction), _) = found.first_key_value()?;
-    Some(format!("nobody was told of transaction {transaction} of producer {producer}"))
+    Some(format!("found records of transaction {transaction}, which producer {producer} never completed"))
 }
 
 fn read(
@@ -79,7 +81,7 @@ fn read(
         let mut aborted = Aborted::new(part.aborted_transactions.as_deref().unwrap_or_default());
         let records = part.records.unwrap_or_default();
         let before = offset;
-        // The last one may be cut short.
+        // The last batch may be truncated.
         for batch in batches(&records).map_while(Result::ok) {
             offset = batch.next_offset();
             if aborted.drops(&batch) {
@@ -100,7 +102,7 @@ fn read(
             return Ok(());
         }
         if offset == before {
-            // Partitions hear of the end of a transaction after its producer does.
+            // Transaction markers reach the partitions after the producer's EndTxn response.
             if Instant::now() > deadline {
                 return Ok(());
             }

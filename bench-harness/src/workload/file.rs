@@ -1,4 +1,4 @@
-//! Where workloads come from: those that are shipped, by name, and files, by path.
+//! Loads workloads: built-in ones by name, and files by path.
 
 use std::fs;
 use std::io;
@@ -8,7 +8,7 @@ use super::Workload;
 use super::check::Wrong;
 use crate::toml_file::{self, Problem};
 
-/// Shipped workloads: name and text.
+/// The name and contents of each built-in workload.
 pub(crate) const SHIPPED: &[(&str, &str)] = &[
     ("paced-1k", include_str!("../../workloads/paced-1k.toml")),
     ("small-100b", include_str!("../../workloads/small-100b.toml")),
@@ -32,11 +32,11 @@ pub(crate) const SHIPPED: &[(&str, &str)] = &[
     ("soak", include_str!("../../workloads/soak.toml")),
 ];
 
-/// Why there is no workload.
+/// An error while loading a workload.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WorkloadError {
     #[error(
-        "no shipped workload is called `{name}`{suggestion}\nshipped: {shipped}\na file's path ends in .toml or has a / in it"
+        "no built-in workload is called `{name}`{suggestion}\nbuilt-in: {shipped}\na file path must end in .toml or contain a /"
     )]
     Unknown { name: String, suggestion: String, shipped: String },
     #[error("{path}: {error}")]
@@ -45,7 +45,7 @@ pub(crate) enum WorkloadError {
     Wrong(Vec<Problem>),
 }
 
-/// A shipped workload by its name, or the one that a file describes.
+/// Loads a built-in workload by name, or a workload file by path.
 pub(crate) fn load(name_or_path: &str) -> Result<Workload, WorkloadError> {
     if let Some((name, text)) = SHIPPED.iter().find(|(name, _)| *name == name_or_path) {
         return parse(&format!("{name}.toml"), text);
@@ -63,7 +63,7 @@ pub(crate) fn load(name_or_path: &str) -> Result<Workload, WorkloadError> {
     parse(name_or_path, &fs::read_to_string(name_or_path).map_err(unreadable)?)
 }
 
-/// What a workload file's text says, if it can be run.
+/// Parses and validates the text of a workload file.
 pub(crate) fn parse(path: &str, text: &str) -> Result<Workload, WorkloadError> {
     let workload: Workload =
         toml_file::parse(path, text).map_err(|problem| WorkloadError::Wrong(vec![problem]))?;
@@ -76,7 +76,7 @@ pub(crate) fn parse(path: &str, text: &str) -> Result<Workload, WorkloadError> {
     Err(WorkloadError::Wrong(wrongs.into_iter().map(place).collect()))
 }
 
-/// serde lets anything stand beside a tag that has no fields.
+/// Rejects extra settings next to `kind = "none"`, which serde accepts for a variant without fields.
 fn keys_beside_none(workload: &Workload, text: &str) -> Option<Wrong> {
     let keys: &[&str] = &["records", "keys"];
     let is_odd = workload.records.keys == super::Keys::None && toml_file::width(text, keys) > 1;

@@ -1,13 +1,13 @@
-//! `workloads`: which are shipped, and what one of them says.
+//! The `workloads` command: lists the built-in workloads, or prints one.
 
 use super::file::{SHIPPED, WorkloadError};
 use super::load;
 use crate::failure::Failure;
 
-/// List the shipped workloads, or print one as a file to start from.
+/// List the built-in workloads, or print one as a template.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The one to print.
+    /// The workload to print.
     name: Option<String>,
 }
 
@@ -18,7 +18,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
         let text = SHIPPED.iter().find(|(shipped, _)| shipped == name).map(|(_, text)| *text);
         print!(
             "{}",
-            text.ok_or_else(|| Failure::usage(format!("{name} is a file, not a shipped workload")))?
+            text.ok_or_else(|| Failure::usage(format!("{name} is a file, not a built-in workload")))?
         );
         return Ok(());
     }

@@ -12,7 +12,7 @@ fn every_shipped_workload_can_be_run_and_says_what_it_is_for() {
     for (name, _) in SHIPPED {
         let workload = load(name).unwrap_or_else(|error| panic!("{error}"));
         assert_eq!(workload.name, *name);
-        assert!(workload.about.len() > 40, "{name} does not say what it is for");
+        assert!(workload.about.len() > 40, "{name} needs a description");
     }
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/workloads");
     let mut files: Vec<String> = std::fs::read_dir(folder)
@@ -22,7 +22,7 @@ fn every_shipped_workload_can_be_run_and_says_what_it_is_for() {
     files.sort();
     let mut names: Vec<&str> = SHIPPED.iter().map(|(name, _)| *name).collect();
     names.sort_unstable();
-    assert_eq!(files, names, "each file is shipped");
+    assert_eq!(files, names, "every workload file must be listed in SHIPPED");
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn what_is_asked_of_the_shipped_ones() {
 fn an_unknown_name_says_which_there_are() {
     let error = load("paced-2k").unwrap_err().to_string();
     assert!(
-        error.starts_with("no shipped workload is called `paced-2k`; did you mean `paced-1k`?"),
+        error.starts_with("no built-in workload is called `paced-2k`; did you mean `paced-1k`?"),
         "{error}"
     );
     assert!(error.contains("durable-single"), "{error}");
@@ -77,15 +77,15 @@ fn values_that_will_not_do_are_all_told() {
     let check = |text: &str, expected: &str| assert_eq!(refused(text), expected, "{text}");
     check(
         &LEAST.replace("rate = 10.0", ""),
-        "w.toml:4:2: arrivals = \"fixed\" follow a schedule: `rate`, in records a second, is needed",
+        "w.toml:4:2: arrivals = \"fixed\" requires `rate`, in records per second",
     );
     check(
         &format!("{LEAST}arrivals = 'max'"),
-        "w.toml:5:8: arrivals = \"max\" have no rate; leave it out, or take \"fixed\" or \"poisson\"",
+        "w.toml:5:8: arrivals = \"max\" has no rate; remove `rate`, or use \"fixed\" or \"poisson\"",
     );
     check(
         &LEAST.replace("[records]", "[records]\nbytes = 10"),
-        "w.toml:4:9: 10 bytes is too small: a value holds its number, its time and a checksum, 36 bytes",
+        "w.toml:4:9: 10 bytes is too small: a value needs 36 bytes for its sequence number, timestamp and checksum",
     );
     check(
         &format!("{LEAST}codec = 'lz'"),
@@ -93,24 +93,24 @@ fn values_that_will_not_do_are_all_told() {
     );
     check(
         &format!("{LEAST}acks = 0"),
-        "w.toml:6:8: acks = 0 lets the broker acknowledge nothing: there would be nothing to measure",
+        "w.toml:6:8: acks = 0 is not supported: without acknowledgements there is nothing to measure",
     );
     check(
         &format!("{LEAST}burst = {{ every_s = 1.0, lasts_s = 2.0 }}"),
-        "w.toml:6:36: a burst of 2 s every 1 s: more than 0 s, and no longer than its period",
+        "w.toml:6:36: a burst of 2 s every 1 s: must be longer than 0 s and no longer than its period",
     );
     check(
         &format!("duration_s = 0.5\n{LEAST}idempotent = true\nin_flight = 9\n"),
-        "w.toml:1:14: 0.5 s: what is measured lasts from 1 second to 30 days\n\
-         w.toml:8:13: 9 in flight: an idempotent producer has 5 at most",
+        "w.toml:1:14: 0.5 s: the duration must be 1 second to 30 days\n\
+         w.toml:8:13: 9 in flight: an idempotent producer allows at most 5",
     );
     check(
         &format!("{LEAST}[consume]\nbacklog_records = 5"),
-        "w.toml:7:19: a backlog is for consumers from the beginning: from = \"beginning\", and at least one consumer",
+        "w.toml:7:19: a backlog requires from = \"beginning\" and at least one consumer",
     );
     check(
         &format!("{LEAST}[consume]\ncold = true"),
-        "w.toml:7:8: it is the backlog that can be cold: backlog_records says how much there is",
+        "w.toml:7:8: cold = true requires a backlog; set backlog_records",
     );
 }
 

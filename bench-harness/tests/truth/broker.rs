@@ -1,4 +1,4 @@
-//! A broker that is slow, forgetful or wrong exactly as it was told to be.
+//! A fake broker with configurable delays, data loss and corruption.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -27,34 +27,34 @@ use protocol::records::batch::{self, BatchView, LENGTH_OVERHEAD_BYTES};
 use protocol::records::record::records;
 use rustix::time::{ClockId, clock_gettime};
 
-/// What it does to whom.
+/// The delays and faults to inject.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Behaviour {
-    /// How long answers to Produce take, by connection in the order of their first one; round and round.
+    /// Produce response delays, assigned round-robin to connections in the order of their first Produce.
     pub(crate) delays: Vec<Duration>,
-    /// After so long since the first Produce it stands still for so long.
+    /// A stall, as (time after the first Produce, duration).
     pub(crate) pause: Option<(Duration, Duration)>,
-    /// After so long it hangs up on everybody, once.
+    /// Closes all connections once, after this time.
     pub(crate) hangs_up_after: Option<Duration>,
-    /// When it hangs up it forgets so many of the last batches of each partition.
+    /// On closing the connections, drops this many of each partition's latest batches.
     pub(crate) forgets: usize,
-    /// After so long it hangs up and never answers again.
+    /// Closes all connections after this time, and stops serving.
     pub(crate) dies_after: Option<Duration>,
-    /// Batches of a partition to damage, by their number; each may be named once in all.
+    /// Numbers of the batches to drop in each partition. A number may appear in only one of these lists.
     pub(crate) loses: Vec<u64>,
     pub(crate) doubles: Vec<u64>,
-    /// They change places with the batch after them.
+    /// Batches that swap places with the following batch.
     pub(crate) swaps: Vec<u64>,
     pub(crate) corrupts: Vec<u64>,
-    /// Refused with an error that passes.
+    /// Batches that are rejected with a retriable error.
     pub(crate) refuses: Vec<u64>,
-    /// It deletes all but so many of the last batches of a partition.
+    /// Retains only this many of each partition's latest batches.
     pub(crate) keeps: Option<usize>,
-    /// It notes when records were due, as they say themselves, and when they were answered.
+    /// Records each record's scheduled send time, read from its payload, and its response time.
     pub(crate) notes: bool,
 }
 
-/// How many records it did wrong.
+/// The number of records affected by each kind of injected fault.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Planted {
     pub(crate) lost: u64,
@@ -78,21 +78,21 @@ struct State {
     connections: Mutex<Vec<TcpStream>>,
     is_dead: AtomicBool,
     planted: Mutex<Planted>,
-    /// When a record was due, and when it was answered. CLOCK_MONOTONIC.
+    /// Each record's scheduled send time and response time, in `CLOCK_MONOTONIC`.
     noted: Mutex<Vec<(i64, i64)>>,
 }
 
-/// An answer on its way.
+/// A response that is waiting to be sent.
 struct Answer {
     due: Instant,
     frame: Vec<u8>,
-    /// Of the records that it is for.
+    /// The scheduled send times of the acknowledged records.
     intended_ns: Vec<i64>,
 }
 
 #[derive(Default)]
 struct Partition {
-    /// Batches with the offset after each.
+    /// Batches, each with the offset that follows it.
     log: Vec<(i64, Vec<u8>)>,
     start_offset: i64,
     next_offset: i64,
@@ -121,7 +121,7 @@ impl FakeBroker {
             for stream in listener.incoming() {
                 let (Ok(stream), state) = (stream, Arc::clone(&accepting)) else { return };
                 if state.is_dead.load(Ordering::Relaxed) {
-                    // The listener goes, and with it whoever would connect.
+                    // Dropping the listener refuses further connections.
                     return;
                 }
                 thread::spawn(move || serve(&state, stream));
@@ -130,7 +130,7 @@ impl FakeBroker {
         Self { address, state }
     }
 
-    /// Of all partitions.
+    /// The log end offsets of all partitions.
     pub(crate) fn end_offsets(&self) -> Vec<i64> {
         self.state.topics.lock().unwrap().values().flatten().map(|partition| partition.next_offset).collect()
     }
@@ -139,7 +139,7 @@ impl FakeBroker {
         *self.state.planted.lock().unwrap()
     }
 
-    /// Of the last so many records to be due: how long after that each was answered, in nanoseconds, rising.
+    /// Returns the true latencies of the `last` latest scheduled records, in nanoseconds, sorted.
     pub(crate) fn latencies(&self, last: usize) -> Vec<i64> {
         let mut noted = self.state.noted.lock().unwrap().clone();
         noted.sort_unstable();
@@ -150,7 +150,7 @@ impl FakeBroker {
         latencies
     }
 
-    /// Until so many came, over all partitions.
+    /// Waits until `batches` batches have arrived over all partitions.
     pub(crate) fn wait_for_batches(&self, batches: u64) {
         let mut topics = self.state.topics.lock().unwrap();
         while topics.values().flatten().map(|partition| partition.batches).sum::<u64>() < batches {
@@ -193,7 +193,7 @@ fn serve(state: &Arc<State>, mut stream: TcpStream) {
     }
 }
 
-/// When the records of a Produce request were due.
+/// Returns the scheduled send times of the records in a Produce request.
 fn intended(frame: &[u8]) -> Vec<i64> {
     let mut r = Reader::new(frame);
     let version = RequestHead::decode(&mut r).unwrap().version;
@@ -209,7 +209,7 @@ fn intended(frame: &[u8]) -> Vec<i64> {
     all
 }
 
-/// Sends each answer when it is due; answers of a connection keep their order.
+/// Sends each response when it is due, preserving the connection's order.
 fn answer(mut out: TcpStream, answers: &Receiver<Answer>, state: &State) {
     for Answer { due, frame, intended_ns } in answers {
         thread::sleep(due.saturating_duration_since(Instant::now()));
@@ -223,7 +223,7 @@ fn answer(mut out: TcpStream, answers: &Receiver<Answer>, state: &State) {
 }
 
 impl State {
-    /// When a Produce is answered.
+    /// Returns when to respond to a Produce request.
     fn due(self: &Arc<Self>, came: Instant, delay: &mut Option<Duration>) -> Instant {
         let delays = &self.behaviour.delays;
         let delay = *delay.get_or_insert_with(|| {
@@ -252,10 +252,10 @@ impl State {
                 thread::sleep((first + after).saturating_duration_since(Instant::now()));
                 if dies {
                     state.is_dead.store(true, Ordering::Relaxed);
-                    // Wakes the listener, which then ends.
+                    // Wake the listener thread, so that it exits.
                     drop(TcpStream::connect(state.address));
                 }
-                // Nothing is taken in between.
+                // Hold the lock, so that no append happens between the disconnect and the truncation.
                 let mut topics = state.topics.lock().unwrap();
                 for stream in state.connections.lock().unwrap().drain(..) {
                     let _ = stream.shutdown(Shutdown::Both);
@@ -270,10 +270,10 @@ impl State {
     fn handle(&self, head: &RequestHead<'_>, r: &mut Reader<'_>) -> Option<bytes::Bytes> {
         let version = head.version;
         macro_rules! reply {
-            ($request:ty, $answer:expr) => {{
+            ($request:ty, $handler:expr) => {{
                 let request = <$request>::decode(r, version).unwrap();
-                let answer = $answer(self, request);
-                Some(response_frame(head.key, version, head.correlation_id, &answer).unwrap())
+                let response = $handler(self, request);
+                Some(response_frame(head.key, version, head.correlation_id, &response).unwrap())
             }};
         }
         match head.key {
@@ -292,7 +292,7 @@ impl State {
             ApiKey::ListOffsets => reply!(ListOffsetsRequest, Self::list_offsets),
             ApiKey::Produce => reply!(ProduceRequest, Self::produce),
             ApiKey::Fetch => reply!(FetchRequest, Self::fetch),
-            other => panic!("nobody said it would be asked for {other}"),
+            other => panic!("the fake broker does not implement {other}"),
         }
     }
 
@@ -327,7 +327,7 @@ impl State {
 
     fn create(&self, request: CreateTopicsRequest) -> CreateTopicsResponse {
         let mut topics = self.topics.lock().unwrap();
-        // Kafka: a request may make 10,000 metadata records, one for each topic and each partition.
+        // Kafka: a request may create at most 10,000 metadata records, one per topic and one per partition.
         let is_too_large = request.topics.iter().map(|topic| 1 + topic.num_partitions).sum::<i32>() > 10_000;
         let mut create = |topic: create_topics_request::CreatableTopic| {
             if is_too_large {
@@ -406,7 +406,8 @@ impl State {
             return ErrorCode::NONE;
         }
         if behaviour.corrupts.contains(&number) {
-            // The last byte of the last value; after it comes the count of headers. The sum of the batch is right again.
+            // Flip a bit in the last byte of the last value, which precedes the header count, and fix up the
+            // batch CRC.
             let at = batch.len() - 2;
             batch[at] ^= 1;
             let crc = batch::crc(&batch);
@@ -442,7 +443,7 @@ impl State {
 }
 
 impl Partition {
-    /// How many records are gone.
+    /// Drops the latest `batches` batches, and returns the number of records lost.
     fn forget(&mut self, batches: usize) -> u64 {
         let end = self.next_offset;
         self.log.truncate(self.log.len().saturating_sub(batches));
@@ -473,7 +474,7 @@ fn gather(
         for asked in &topic.partitions {
             let partition = &topics[&topic.topic][asked.partition as usize];
             if !(partition.start_offset..=partition.next_offset).contains(&asked.fetch_offset) {
-                // Answered at once, as if there were something.
+                // Count the error as data, so that the response is sent immediately.
                 bytes += 1;
                 let error_code = ErrorCode::OFFSET_OUT_OF_RANGE.0;
                 let partition_index = asked.partition;

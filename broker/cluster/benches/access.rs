@@ -1,4 +1,4 @@
-//! `cargo bench -p cluster --bench access`: how long it takes to decide whether somebody may do something, among 100,000 ACLs.
+//! `cargo bench -p cluster --bench access`: measures the time of one authorization check among 100,000 ACLs.
 #![allow(clippy::disallowed_methods, reason = "a measurement takes time")]
 
 use core::net::IpAddr;
@@ -9,7 +9,7 @@ use protocol::ids::Uuid;
 use protocol::messages::AccessControlEntryRecord;
 
 const COUNT: usize = 100_000;
-/// Clients ask for the same things again and again.
+/// Number of distinct checks. Clients request the same resources repeatedly.
 const QUESTIONS: usize = 1000;
 const ROUNDS: usize = 200;
 const TOPIC: i8 = 2;
@@ -18,7 +18,7 @@ const PREFIXED: i8 = 4;
 const READ: i8 = 3;
 const ALLOW: i8 = 3;
 
-/// How the ACLs lie: user, topic, pattern and host of each.
+/// A distribution of ACLs: maps an ACL's index to its user, topic, pattern type and host.
 type Spread = fn(usize) -> (String, String, i8, String);
 
 fn name(at: usize) -> String {
@@ -53,12 +53,12 @@ fn main() {
             }
         };
         let acls: Acls = (0..COUNT).map(acl).collect();
-        // Not in the order in which they were put there.
+        // Query in a different order than the ACLs were inserted.
         let questions: Vec<(Principal, String, IpAddr)> = (0..QUESTIONS)
             .map(|at| {
                 let at = at * 7919 % COUNT;
                 let (user, topic, ..) = spread(at);
-                (Principal::user(user), topic, host(at).parse().expect("an address"))
+                (Principal::user(user), topic, host(at).parse().expect("the generated host is a valid address"))
             })
             .collect();
         for allow_everyone_if_no_acl_found in [false, true] {

@@ -1,4 +1,4 @@
-//! Who asks, and what they may do.
+//! Principals, principal mapping rules, ACLs and authorization.
 
 mod acls;
 mod authorizer;

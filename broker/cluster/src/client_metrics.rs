@@ -1,7 +1,7 @@
-//! Client metrics (KIP-714): what clients are asked to push.
+//! Client metrics subscriptions (KIP-714): which metrics clients must push.
 //!
-//! Each resource of that kind is a subscription: which metrics, how often, and of which clients. A client is asked for all
-//! that those want together that are for it.
+//! Each CLIENT_METRICS config resource is a subscription: which metrics, how often, and from which clients. A
+//! client pushes the union of all subscriptions that match it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -24,9 +24,10 @@ const METRICS: &str = "metrics";
 
 #[rustfmt::skip]
 pub const CLIENT_METRICS_SETTINGS: &[Setting] = &[
-    setting(INTERVAL_MS, Int, "300000", Any, "How often a client pushes."),
-    setting(MATCH, List, "", RepeatedElements, "Which clients, as attribute=pattern; of several all have to match, and without any all clients do."),
-    setting(METRICS, List, "", RepeatedElements, "What the names of the metrics begin with; `*` for all metrics."),
+    setting(INTERVAL_MS, Int, "300000", Any, "The interval at which a client pushes metrics."),
+    setting(MATCH, List, "", RepeatedElements, "Selects clients by attribute=pattern entries, all of which must match. An empty list selects \
+         every client."),
+    setting(METRICS, List, "", RepeatedElements, "Prefixes of the metric names to push, or `*` for all metrics."),
 ];
 
 const fn setting(
@@ -39,27 +40,27 @@ const fn setting(
     Setting { name, kind, default: Text(default), valid, importance: Medium, standing: Honoured, doc }
 }
 
-/// How often a client may be asked to push.
+/// The valid push intervals.
 pub const INTERVALS_MS: RangeInclusive<i32> = 100..=3_600_000;
-/// Who is asked for nothing looks so often whether that is still so.
+/// A client without a subscription checks for one at this interval.
 const INTERVAL_MS_DEFAULT: i32 = 300_000;
 const ALL_METRICS: &str = "*";
 
-/// The setting of that name.
+/// Finds a setting by name.
 pub fn find(name: &str) -> Option<Setting> {
     CLIENT_METRICS_SETTINGS.iter().copied().find(|setting| setting.name == name)
 }
 
-/// One resource.
+/// One CLIENT_METRICS config resource.
 #[derive(Clone, Debug)]
 pub struct Subscription {
     metrics: Vec<String>,
     interval_ms: i32,
-    /// By the attribute's place in [`ATTRIBUTES`].
+    /// Keyed by the attribute's index in [`ATTRIBUTES`].
     patterns: BTreeMap<usize, Pattern>,
 }
 
-/// A client, as subscriptions tell it from others.
+/// The attributes of a client that subscriptions can match.
 #[derive(Clone, Debug, Default)]
 pub struct Client {
     pub instance_id: Uuid,
@@ -70,10 +71,10 @@ pub struct Client {
     pub source_port: u16,
 }
 
-/// What a client is like in one respect.
+/// Extracts one attribute of a client.
 type Attribute = fn(&Client) -> String;
 
-/// By what they do.
+/// The attribute names that `match` accepts.
 const ATTRIBUTES: [(&str, Attribute); 6] = [
     ("client_instance_id", |client| client.instance_id.to_string()),
     ("client_id", |client| client.id.clone()),
@@ -83,22 +84,22 @@ const ATTRIBUTES: [(&str, Attribute); 6] = [
     ("client_source_port", |client| client.source_port.to_string()),
 ];
 
-/// What a client is asked for.
+/// The combined subscription of one client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
-    /// Another one if anything else is wanted.
+    /// Changes whenever the metrics or the interval change.
     pub subscription_id: i32,
-    /// What names begin with; `*` for all.
+    /// Metric name prefixes, or `*` for all metrics.
     pub metrics: Vec<String>,
     pub interval_ms: i32,
 }
 
 impl Subscription {
-    /// What was set. The interval may be any.
+    /// Parses a resource's settings. The interval's range is not checked.
     pub fn of(set: &Overrides) -> Result<Self, Invalid> {
         let mut patterns = BTreeMap::new();
         for text in list(&value(set, MATCH)?) {
-            // Kafka: of two for one attribute the last one counts.
+            // Kafka: if an attribute has two patterns, the last one wins.
             let (attribute, pattern) =
                 pattern(text).ok_or_else(|| Invalid(format!("Illegal client matching pattern: {text}")))?;
             patterns.insert(attribute, pattern);
@@ -111,23 +112,23 @@ impl Subscription {
     }
 }
 
-/// How often clients are to push, which may be more or less often than they can be asked to.
+/// The configured push interval, which may be outside [`INTERVALS_MS`].
 pub fn interval_ms(set: &Overrides) -> Result<i32, Invalid> {
-    let interval_ms = value(set, INTERVAL_MS)?.as_i64().expect("a whole number");
-    Ok(i32::try_from(interval_ms).expect("of type int"))
+    let interval_ms = value(set, INTERVAL_MS)?.as_i64().expect("interval.ms is an integer");
+    Ok(i32::try_from(interval_ms).expect("interval.ms has type int"))
 }
 
 fn value(set: &Overrides, name: &str) -> Result<Value, Invalid> {
-    let setting = find(name).expect("in the table");
+    let setting = find(name).expect("the setting is in CLIENT_METRICS_SETTINGS");
     let text = set.get(name).or_else(|| setting.default_text());
-    setting.parse(text.expect("all have a default"))
+    setting.parse(text.expect("every client metrics setting has a default"))
 }
 
 fn list(value: &Value) -> &[String] {
-    value.as_list().expect("a list")
+    value.as_list().expect("the setting is a list")
 }
 
-/// `attribute=pattern`. Kafka: nothing follows the last equals sign, and there is no other.
+/// Parses `attribute=pattern`. Kafka: trailing equals signs are ignored, and the pattern may not contain one.
 fn pattern(text: &str) -> Option<(usize, Pattern)> {
     let (name, pattern) = text.trim_end_matches('=').split_once('=')?;
     let attribute = ATTRIBUTES.iter().position(|(attribute, _)| *attribute == name.trim())?;
@@ -137,12 +138,12 @@ fn pattern(text: &str) -> Option<(usize, Pattern)> {
     Some((attribute, Pattern::parse(pattern.trim()).ok()?))
 }
 
-/// What all subscriptions together want of a client.
+/// Combines all subscriptions that match a client.
 pub fn wanted(subscriptions: &[Subscription], client: &Client) -> Wanted {
     let (mut metrics, mut interval_ms) = (BTreeSet::new(), INTERVAL_MS_DEFAULT);
     for subscription in subscriptions.iter().filter(|subscription| subscription.is_for(client)) {
         metrics.extend(subscription.metrics.iter().map(String::as_str));
-        // Kafka: so nobody pushes more seldom than by default.
+        // Kafka: the interval therefore never exceeds the default.
         interval_ms = interval_ms.min(subscription.interval_ms);
     }
     if metrics.contains(ALL_METRICS) {
@@ -154,7 +155,7 @@ pub fn wanted(subscriptions: &[Subscription], client: &Client) -> Wanted {
     Wanted { subscription_id, metrics, interval_ms }
 }
 
-/// As Java hashes an id.
+/// Java's hash code of a UUID.
 pub fn hash(id: Uuid) -> i32 {
     let bits = u128::from_be_bytes(id.0);
     let folded = (bits >> 64) as u64 ^ bits as u64;

@@ -1,6 +1,6 @@
-//! The metadata machine: commands become metadata records.
+//! The controller's state machine, which turns commands into metadata records.
 //!
-//! One command per file below. Answers, error codes and messages are Apache Kafka's.
+//! Each submodule implements one command. Responses, error codes and messages are Apache Kafka's.
 
 mod allocate_producer_ids;
 mod alter_client_quotas;
@@ -63,16 +63,17 @@ pub use topic_name::{invalid_topic_name, is_internal_topic};
 pub use unfence_broker::UnfenceBroker;
 pub use update_features::UpdateFeatures;
 
-/// The metadata machine of a cluster.
+/// The state machine that owns a cluster's metadata.
 #[derive(Debug)]
 pub struct Controller {
     settings: Settings,
     image: Image,
-    /// Existing names that hold `.` or `_`, by what they would be if both were the same character.
+    /// Existing topic names that contain `.` or `_`, keyed by the name with dots replaced by underscores.
+    /// Used to detect collisions.
     look_alikes: BTreeMap<Box<str>, Vec<Arc<str>>>,
 }
 
-/// What the controller's own broker was started with and decisions depend on.
+/// The static configuration of the controller's node that decisions depend on.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub node_id: i32,
@@ -82,11 +83,11 @@ pub struct Settings {
     pub default_replication_factor: i16,
     /// delete.topic.enable
     pub delete_topic_enable: bool,
-    /// All that was set, for the settings that topics inherit.
+    /// All static settings, from which topics inherit their defaults.
     pub statics: Overrides,
 }
 
-/// What the controller can be asked.
+/// A request to the controller.
 #[derive(Clone, Debug)]
 pub enum Command {
     CreateTopics(CreateTopics),
@@ -98,12 +99,12 @@ pub enum Command {
     TakeDirsOffline(TakeDirsOffline),
     AllocateProducerIds(AllocateProducerIds),
     AlterConfigs(AlterConfigs),
-    /// A broker says where its replicas lie.
+    /// A broker reports the log directory of each of its replicas.
     AssignReplicasToDirs(AssignReplicasToDirsRequest),
     AlterPartitionReassignments(AlterPartitionReassignmentsRequest),
     ElectLeaders(ElectLeadersRequest),
     UpdateFeatures(UpdateFeatures),
-    /// A broker, by its id.
+    /// Holds the broker id.
     UnregisterBroker(i32),
     UnregisterController(i32),
     AlterClientQuotas(AlterClientQuotasRequest),
@@ -112,11 +113,11 @@ pub enum Command {
     DeleteAcls(DeleteAclsRequest),
     CreateDelegationToken(CreateDelegationToken),
     RenewDelegationToken(RenewDelegationToken),
-    /// Those that have ended by now.
+    /// Removes the tokens that expired before this time, in milliseconds.
     RemoveExpiredTokens(i64),
 }
 
-/// The answer to the command of the same name.
+/// The reply to the command of the same name.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
     CreateTopics(CreateTopicsResponse),
@@ -127,9 +128,9 @@ pub enum Reply {
     UnfenceBroker(Result<(), Refused>),
     StartLeaderEpoch(Result<(), Refused>),
     TakeDirsOffline(Result<(), Refused>),
-    /// A block of ids that nobody else gets.
+    /// A block of producer ids reserved for this broker.
     AllocateProducerIds(Result<Range<i64>, Refused>),
-    /// For each resource, in order.
+    /// One result per resource, in request order.
     AlterConfigs(Outcomes),
     AssignReplicasToDirs(AssignReplicasToDirsResponse),
     AlterPartitionReassignments(AlterPartitionReassignmentsResponse),
@@ -142,25 +143,25 @@ pub enum Reply {
     CreateAcls(CreateAclsResponse),
     DeleteAcls(DeleteAclsResponse),
     CreateDelegationToken(Result<DelegationTokenRecord, Refused>),
-    /// When it ends now.
+    /// The token's new expiry time.
     RenewDelegationToken(Result<i64, Refused>),
     RemoveExpiredTokens,
 }
 
-/// An error as a client gets it.
+/// An error code with an optional message for the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refused {
     pub code: ErrorCode,
     pub message: Option<String>,
 }
 
-/// Kafka: no single request may lead to more records than this.
+/// Kafka: the maximum number of records that one request may produce.
 pub const RECORDS_MAX: usize = 10_000;
 const MESSAGE_BYTES_MAX: usize = 4096;
 const TOO_MANY_RECORDS: &str = "Unable to perform excessively large batch operation.";
 
 impl Controller {
-    /// A controller of an empty history.
+    /// Creates a controller with empty metadata.
     pub fn new(cluster_id: impl Into<String>, settings: Settings) -> Self {
         Self { settings, image: Image::new(cluster_id), look_alikes: BTreeMap::new() }
     }
@@ -173,7 +174,8 @@ impl Controller {
         self.image
     }
 
-    /// Takes in a record of the log; the machine's `apply` for those who can do something about a damaged log.
+    /// Applies a record from the log. Unlike `apply`, it returns an error, for callers that can handle a
+    /// corrupt log.
     pub fn replay(&mut self, record: &MetadataRecord, offset: i64) -> Result<(), ApplyError> {
         if let MetadataRecord::RemoveTopic(removed) = record
             && let Some(topic) = self.image.topics.by_id(removed.topic_id)
@@ -201,7 +203,7 @@ impl Controller {
         }
     }
 
-    /// The record of a new partition: its first active replica leads.
+    /// Builds the record of a new partition. Its first active replica becomes the leader.
     fn new_partition(
         &self,
         index: i32,
@@ -226,8 +228,8 @@ impl Controller {
 }
 
 impl Controller {
-    /// Reads the image, changes nothing. Same image and command: same decision. Random numbers and fresh ids are part of the
-    /// command. Partitions that it creates or deletes are taken from `mutations`.
+    /// Decides a command without changing the image. The result is deterministic, because random numbers and
+    /// new ids are part of the command. Created and deleted partitions are charged to the `mutations` quota.
     pub fn decide(&self, command: Command, mutations: &mut Mutations) -> Decision<MetadataRecord, Reply> {
         let mut decision = match command {
             Command::CreateTopics(it) => self.create_topics(&it, mutations).map(Reply::CreateTopics),
@@ -276,20 +278,20 @@ impl Controller {
         decision
     }
 
-    /// Takes in what was decided, once it is durable.
+    /// Applies a record from `decide` once it is durable.
     ///
     /// # Panics
-    /// If the record contradicts the image. Records that were decided here never do; those of a log that was not
-    /// written here go through [`Controller::replay`].
+    /// If the record contradicts the image, which a record from `decide` never does. Use
+    /// [`Controller::replay`] for records written by another process.
     pub fn apply(&mut self, record: &MetadataRecord, offset: i64) {
-        self.replay(record, offset).expect("decided on this very image");
+        self.replay(record, offset).expect("the record was decided on this image");
     }
 }
 
 impl Refused {
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         let mut message = message.into();
-        // Names and values are as long as a client likes, and an answer's strings have their limit.
+        // The message may quote client input of any length, but strings in a response are limited.
         if let Some((end, _)) =
             message.char_indices().find(|(at, one)| at + one.len_utf8() > MESSAGE_BYTES_MAX)
         {
@@ -303,7 +305,7 @@ impl Refused {
     }
 }
 
-/// A change of a partition that changes nothing yet.
+/// A `PartitionChangeRecord` with no changes, as a base for struct updates.
 fn change_of(topic: &Topic, partition: &Partition) -> PartitionChangeRecord {
     PartitionChangeRecord {
         partition_id: partition.index,
@@ -313,7 +315,7 @@ fn change_of(topic: &Topic, partition: &Partition) -> PartitionChangeRecord {
     }
 }
 
-/// A decision that is a refusal, and nothing else.
+/// A decision with an error reply and no records.
 fn refuse<T>(refused: Refused) -> Decision<MetadataRecord, Result<T, Refused>> {
     Decision::answer(Err(refused))
 }

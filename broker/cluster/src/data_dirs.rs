@@ -1,12 +1,13 @@
-//! Data directories at a start: which one is whose, and where each partition lies. What was found on disk is judged by
-//! what the metadata says; only then is anything written.
+//! Startup validation of the data directories: which directory has which id, and where each partition is
+//! stored. What is on disk is checked against the metadata before anything is written.
 //!
-//! A folder counts where it lies. The metadata says where a partition belongs that has no folder: in a directory that is
-//! there it is empty, in one that is not there it is offline, and never served as new. A cluster member can copy it from
-//! another broker: see [`member`].
+//! A partition directory is used wherever it is found. A partition without one belongs where the metadata
+//! assigns it: it is empty if that data directory is present, and offline if not, but never served as new. A
+//! cluster member can replicate it from another broker; see [`member`].
 //!
-//! A copy that was to replace a log in another directory counts if the metadata says its directory: that is written when the
-//! copy is whole, and nothing is appended to the old folder afterwards.
+//! A future log (`-future`) replaces the current log if the metadata assigns the partition to its data
+//! directory. That assignment is written once the future log is complete, and nothing is appended to the old
+//! log afterwards.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -18,24 +19,24 @@ use crate::metadata::{Image, Partition};
 pub mod member;
 pub mod reassigned;
 
-/// A data directory as it was found.
+/// A data directory as found on disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DataDir {
-    /// As the configuration calls it.
+    /// The path as configured.
     pub path: String,
-    /// None: it was never formatted, or is the empty mount point of one that was.
+    /// `None` if the directory was never formatted, or is the empty mount point of one that was.
     pub id: Option<Uuid>,
-    /// Its id from now on, if it has none.
+    /// The id to assign if it has none.
     pub fresh_id: Uuid,
     pub has_metadata_log: bool,
-    /// Some broker has run on it and left its own files.
+    /// A broker has run on it and left its own files.
     pub was_used: bool,
     pub folders: Vec<Folder>,
-    /// Copies on their way into this directory (`-future`).
+    /// The future logs (`-future`) of partitions that are moving into this directory.
     pub copies: Vec<Folder>,
 }
 
-/// A partition's folder.
+/// A partition's directory inside a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Folder {
     pub topic: String,
@@ -43,27 +44,27 @@ pub struct Folder {
     pub owner: Owner,
 }
 
-/// Whose folder it is, by what lies in it.
+/// The topic that a partition directory belongs to, according to its contents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
-    /// Nobody has looked.
+    /// Not read yet.
     Unread,
-    /// It does not say.
+    /// The directory does not name a topic id.
     Unknown,
     /// A topic's id.
     Topic(Uuid),
 }
 
-/// Where the metadata log is.
+/// The location of the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetadataLog {
     /// In the directory with this index.
     Found(usize),
-    /// Nowhere: this is a new cluster, and that is where it begins.
+    /// None exists: this is a new cluster, and the log will be created in the directory with this index.
     New(usize),
 }
 
-/// A replica lies in another directory than the metadata says.
+/// A replica's actual directory, where it differs from the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Assignment {
     pub topic_id: Uuid,
@@ -71,23 +72,25 @@ pub struct Assignment {
     pub directory: Uuid,
 }
 
-/// What a start goes by.
+/// The result of validating the data directories at startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Judgement {
-    /// The directories' ids, in their order.
+    /// The directory ids, in the order of the input.
     pub ids: Vec<Uuid>,
-    /// Directories that the metadata knows and nobody has, if something lies there. One that was emptied is not missed.
+    /// Directories that the metadata knows but that are absent and may hold partitions. An emptied directory
+    /// is not listed.
     pub missing: Vec<Uuid>,
-    /// What the metadata is to be told.
+    /// The assignments to report to the controller.
     pub assignments: Vec<Assignment>,
-    /// How many partitions lie in no directory that is there.
+    /// The number of partitions whose data directory is absent.
     pub offline: usize,
-    /// Folders of no partition that the metadata knows: the indexes of the directory and, in it, of the folder. They may
-    /// stay: whoever opens a log sets aside what is in its place and not its own.
+    /// Partition directories that match no partition in the metadata, as indexes of the data directory and of
+    /// the entry in it. They may stay: opening a log sets aside a foreign directory that is in its place.
     pub unowned: Vec<(usize, usize)>,
-    /// Copies that are the log now: the indexes of the directory and, in it, of the copy.
+    /// Future logs that are now the current log, as indexes of the data directory and of the entry in its
+    /// `copies`.
     pub arrived: Vec<(usize, usize)>,
-    /// Folders in whose place they are, as in `unowned`.
+    /// The partition directories that those future logs replace, indexed as in `unowned`.
     pub replaced: Vec<(usize, usize)>,
 }
 
@@ -97,15 +100,16 @@ impl DataDir {
     }
 }
 
-/// Finds the metadata log. If no directory has one, the owners of all folders must have been read. `configured`: the directory that `metadata.log.dir` names. `Err` says why the broker must not
-/// start, and what to do.
+/// Finds the metadata log. If no directory has one, the owners of all partition directories must have been
+/// read. `configured` is the index of `metadata.log.dir`. An error explains why the broker must not start and
+/// what to do.
 pub fn metadata_log(dirs: &[DataDir], configured: Option<usize>) -> Result<MetadataLog, String> {
     let mut ids = BTreeMap::new();
     for dir in dirs {
         if let Some(other) = dir.id.and_then(|id| ids.insert(id, &dir.path)) {
             return Err(format!(
-                "data directories {other} and {} have the same directory.id: one is a copy of the other. Take the older \
-                 one out of log.dirs",
+                "data directories {other} and {} have the same directory.id: one is a copy of the other. \
+                 Remove the older one from log.dirs",
                 dir.path
             ));
         }
@@ -115,18 +119,20 @@ pub fn metadata_log(dirs: &[DataDir], configured: Option<usize>) -> Result<Metad
         ([at], None) => Ok(MetadataLog::Found(*at)),
         ([at], Some(configured)) if *at == configured => Ok(MetadataLog::Found(*at)),
         ([at], Some(configured)) => Err(format!(
-            "the metadata log (__cluster_metadata-0) lies in {}, and metadata.log.dir is {}. Set it to where the log lies",
+            "the metadata log (__cluster_metadata-0) is stored in {}, but metadata.log.dir is {}. Set it \
+             to the directory that holds the log",
             dirs[*at].path, dirs[configured].path
         )),
         ([first, second, ..], _) => Err(format!(
-            "{} and {} both hold a metadata log (__cluster_metadata-0), and a broker has one. Rename the folder that does \
-             not count, or take its directory out of log.dirs",
+            "{} and {} both hold a metadata log (__cluster_metadata-0), but a broker has only one. \
+             Rename the obsolete one, or remove its data directory from log.dirs",
             dirs[*first].path, dirs[*second].path
         )),
         ([], _) => match dirs.iter().find(|dir| dir.has_partitions() || (dir.was_used && dir.id.is_some())) {
             Some(used) => Err(format!(
-                "no metadata log (__cluster_metadata-0) is found, though {} was in use. If it lies elsewhere, name its \
-                 directory with metadata.log.dir; if its disk is not mounted, mount it",
+                "no metadata log (__cluster_metadata-0) is found, though {} was in use. If it is stored \
+                 elsewhere, name its directory with metadata.log.dir; if its disk is not mounted, mount \
+                 it",
                 used.path
             )),
             None => Ok(MetadataLog::New(configured.unwrap_or(0))),
@@ -134,8 +140,8 @@ pub fn metadata_log(dirs: &[DataDir], configured: Option<usize>) -> Result<Metad
     }
 }
 
-/// The folders whose owner has to be known to judge: all but those that lie, alone, where the metadata says. Indexes of the
-/// directory and, in it, of the folder.
+/// The partition directories whose owner must be read before validation: all except those that exist exactly
+/// once, where the metadata assigns them. Returns indexes of the data directory and of the entry in it.
 pub fn unclear(dirs: &[DataDir], image: &Image, node_id: i32) -> Vec<(usize, usize)> {
     let mut seen: HashMap<(&str, i32), usize> = HashMap::new();
     for folder in dirs.iter().flat_map(|dir| &dir.folders) {
@@ -156,8 +162,8 @@ pub fn unclear(dirs: &[DataDir], image: &Image, node_id: i32) -> Vec<(usize, usi
     unclear
 }
 
-/// Judges the directories of `log.dirs`, in which [`unclear`] folders have been read. `Err` says why the broker must not
-/// start, and what to do.
+/// Validates the directories of `log.dirs`. The owners of the [`ambiguous_dirs`] must have been read. An
+/// error explains why the broker must not start and what to do.
 pub fn judge(dirs: &[DataDir], image: &Image, node_id: i32) -> Result<Judgement, String> {
     Judge::run(dirs, image, node_id, false)
 }
@@ -167,7 +173,7 @@ struct Judge<'a> {
     image: &'a Image,
     node_id: i32,
     is_member: bool,
-    /// The directory in which a partition's folder lies.
+    /// The index of the data directory in which each partition was found.
     places: HashMap<(Uuid, i32), usize>,
     found: Judgement,
 }
@@ -180,10 +186,10 @@ impl<'a> Judge<'a> {
         is_member: bool,
     ) -> Result<Judgement, String> {
         if let Some(used) = dirs.iter().find(|dir| image.brokers.is_empty() && dir.has_partitions()) {
-            // Its folder may be a mount point, too.
+            // The metadata log's own directory may be a mount point, too.
             return Err(format!(
-                "the metadata log (__cluster_metadata-0) is empty, though {} holds partitions. If it has a disk of its own, mount \
-                 that; else bring the folder back from a backup",
+                "the metadata log (__cluster_metadata-0) is empty, though {} holds partitions. If it has \
+                 a disk of its own, mount that disk; otherwise restore its directory from a backup",
                 used.path
             ));
         }
@@ -195,7 +201,7 @@ impl<'a> Judge<'a> {
         Ok(judge.found)
     }
 
-    /// This broker's replicas, each with where it is said to be.
+    /// This broker's replicas, each with the directory that the metadata assigns it to.
     fn replicas(&self) -> impl Iterator<Item = (Uuid, &'a Partition, Uuid)> + use<'a> {
         let (node_id, dirs) = (self.node_id, self.dirs);
         let meant = move |said: Uuid| {
@@ -239,8 +245,9 @@ impl<'a> Judge<'a> {
                 if let Some(other) = self.places.insert((topic, folder.partition), at) {
                     let name = format!("{}-{}", folder.topic, folder.partition);
                     return Err(format!(
-                        "partition {name} lies in two data directories, {} and {}. Keep the folder with its newest \
-                         records, and move the other one out of log.dirs",
+                        "partition {name} is stored in two data directories, {} and {}. Keep the \
+                         partition directory with the newest records, and move the other one out of \
+                         log.dirs",
                         self.dirs[other].path, dir.path
                     ));
                 }
@@ -249,14 +256,14 @@ impl<'a> Judge<'a> {
         Ok(())
     }
 
-    /// The topic whose partition it is, if this broker has one such.
+    /// The id of the topic that owns the partition directory, if this broker has a replica of that partition.
     fn owner(&self, folder: &Folder) -> Option<Uuid> {
         let topic = self.image.topics.by_name(&folder.topic)?;
         topic.partition(folder.partition)?.directory_of(self.node_id)?;
         (folder.owner == Owner::Unread || folder.owner == Owner::Topic(topic.id)).then_some(topic.id)
     }
 
-    /// Gives every directory its id, and finds which are missing.
+    /// Determines the id of every directory, and which directories are missing.
     fn identify(&mut self) -> Result<(), String> {
         let registered = self.image.brokers.get(&self.node_id).map_or(&[][..], |broker| &broker.log_dirs);
         let stated = self.replicas().map(|(_, _, said)| said).filter(|said| !directory::is_reserved(*said));
@@ -264,7 +271,8 @@ impl<'a> Judge<'a> {
         for id in self.dirs.iter().filter_map(|dir| dir.id) {
             missing.remove(&id);
         }
-        // Where the metadata is too old to name directories, a partition without a folder may lie in one that is missing.
+        // If the metadata is too old to name directories, a partition that was not found may be in a missing
+        // one.
         let lacks_some = registered.is_empty() && self.lacks_folders();
         for (at, dir) in self.dirs.iter().enumerate() {
             let id = match dir.id {
@@ -285,7 +293,8 @@ impl<'a> Judge<'a> {
         Ok(())
     }
 
-    /// The id of a directory that lost its `meta.properties` and nothing else: the one where its partitions belong.
+    /// Recovers the id of a directory that lost only its `meta.properties`, from the assignments of its
+    /// partitions.
     fn lost_identity(&self, at: usize, missing: &BTreeSet<Uuid>) -> Option<Uuid> {
         if !self.dirs[at].has_metadata_log && !self.dirs[at].was_used {
             return None;
@@ -303,7 +312,7 @@ impl<'a> Judge<'a> {
         self.replicas().any(|(topic, it, _)| !self.places.contains_key(&(topic, it.index)))
     }
 
-    /// Whether a partition that has no folder here may have one in a directory that is missing.
+    /// Whether a partition that was not found may be stored in this missing directory.
     fn may_hold_some(&self, missing: Uuid) -> bool {
         let mut homeless =
             self.replicas().filter(|(topic, it, _)| !self.places.contains_key(&(*topic, it.index)));
@@ -315,9 +324,10 @@ impl<'a> Judge<'a> {
         let (which, anew) = match missing {
             Some(id) if !self.may_hold_some(*id) => {
                 return format!(
-                    "data directory {path} is not formatted, and directory {id}, in which nothing is stored, is missing: {path} \
-                     may be the empty mount point of its disk. Mount the disk; or, if {path} is a new one, say so: \
-                     millstream format {path} --cluster-id {cluster} --node-id {node}"
+                    "data directory {path} is not formatted, and directory {id}, in which nothing is \
+                     stored, is missing: {path} may be the empty mount point of its disk. Mount the \
+                     disk; or, if {path} is a new one, format it: millstream format {path} --cluster-id \
+                     {cluster} --node-id {node}"
                 );
             }
             // Under the old id its empty replicas could be elected.
@@ -329,21 +339,21 @@ impl<'a> Judge<'a> {
                 );
             }
             Some(id) => (format!("directory {id} is missing"), format!(" --directory-id {id}")),
-            None => ("some partitions have no folder".to_owned(), String::new()),
+            None => ("some partitions have no directory".to_owned(), String::new()),
         };
         format!(
-            "data directory {path} is not formatted, and {which}: {path} may be the empty mount point of its disk. Mount the \
-             disk; or take {path} out of log.dirs, and what lies on the disk is offline until it is back; or, if it is lost \
-             for good, begin anew with an empty one: \
-             millstream format {path} --cluster-id {cluster} --node-id {node}{anew}"
+            "data directory {path} is not formatted, and {which}: {path} may be the empty mount point of \
+             its disk. Mount the disk; or remove {path} from log.dirs, which leaves the disk's \
+             partitions offline until it is back; or, if it is lost for good, start again with an empty \
+             one: millstream format {path} --cluster-id {cluster} --node-id {node}{anew}"
         )
     }
 
-    /// Compares where each partition lies, or belongs, with what the metadata says.
+    /// Compares each partition's actual or intended directory with its assignment in the metadata.
     fn assign(&mut self) {
         let mut counts: BTreeMap<Uuid, usize> = self.found.ids.iter().map(|id| (*id, 0)).collect();
         let (mut unplaced, mut missed) = (Vec::new(), BTreeSet::new());
-        // A member recreates lost replicas while it runs, with more care.
+        // A cluster member recreates lost replicas at run time instead, with more checks.
         let unused =
             self.dirs.iter().filter(|dir| !self.is_member && !dir.was_used && dir.folders.is_empty());
         let new_dirs: Vec<Uuid> = unused.filter_map(|dir| dir.id).collect();
@@ -355,7 +365,7 @@ impl<'a> Judge<'a> {
             let can_be_copied = is_lost && it.isr.iter().any(|id| *id != self.node_id);
             let anew = new_dirs.iter().copied().filter(|_| can_be_copied).min_by_key(|id| counts[id]);
             let belongs = match (place.or(anew), &self.found.missing[..]) {
-                // One directory needs no telling.
+                // With a single directory, no assignment needs to be reported.
                 _ if is_unsaid && is_only => continue,
                 (Some(place), _) => place,
                 (None, _) if !is_unsaid => said,

@@ -1,6 +1,7 @@
-//! Every setting a group can have, in the order in which Kafka checks them.
+//! Every group config, in the order in which Kafka validates them.
 //!
-//! A group that does not set one takes it from its broker, and a broker sets bounds to what a group may choose.
+//! A group inherits unset configs from its broker, and the broker's settings bound the values that a group
+//! may set.
 
 use crate::metadata::{Layers, Overrides};
 use crate::setting::Default::{self, Text};
@@ -11,22 +12,22 @@ use crate::setting::Valid::{self, Any, AtLeast, OffsetReset, OneOf};
 use crate::setting::{Invalid, Setting};
 use crate::topic_settings::Synonym;
 
-/// A group's setting and where its value comes from when the group says nothing.
+/// A group config and the broker setting that it defaults to.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupSetting {
     pub setting: Setting,
-    /// The broker's setting; the setting itself where the broker has none.
+    /// The corresponding broker setting, or the config itself if there is none.
     pub synonyms: &'static [Synonym],
-    /// Kafka shows it only where it is set.
+    /// Kafka describes an internal config only if it is set.
     pub is_internal: bool,
 }
 
-/// The setting of that name.
+/// Finds a group config by name.
 pub fn find(name: &str) -> Option<&'static GroupSetting> {
     GROUP_SETTINGS.iter().find(|group| group.setting.name == name)
 }
 
-/// Whether a group may have these settings, `layers` being its own and those of its broker.
+/// Validates a group's configs. `layers` holds them together with the broker's.
 pub fn check(own: &Overrides, layers: &Layers<'_>) -> Result<(), Invalid> {
     if let Some((unknown, _)) = own.iter().find(|(name, _)| find(name).is_none()) {
         return Err(Invalid(format!("Unknown group config name: {unknown}")));
@@ -48,17 +49,17 @@ pub fn check(own: &Overrides, layers: &Layers<'_>) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// Whether a broker's setting keeps to the bounds for the groups that take it from there. `layers` are the broker's.
+/// Checks that a broker setting that groups inherit is within their bounds. `layers` are the broker's.
 pub fn check_default(name: &str, layers: &Layers<'_>) -> Result<(), Invalid> {
     let takes_it = |group: &&GroupSetting| group.synonyms.iter().any(|one| one.name == name);
-    let group = GROUP_SETTINGS.iter().find(takes_it).expect("a default of groups");
+    let group = GROUP_SETTINGS.iter().find(takes_it).expect("the setting is the default of a group config");
     BOUNDS
         .iter()
         .filter(|bound| bound.name == group.setting.name)
         .try_for_each(|bound| bound.check(name, layers))
 }
 
-/// Why a value that Kafka takes is refused here: nothing would act on it.
+/// Returns an error for a value that Kafka accepts but that would have no effect in Millstream.
 pub fn is_refused(name: &str, text: &str) -> Option<Invalid> {
     let group = find(name).filter(|group| group.setting.standing == NotYet)?;
     let is_default = group.setting.parse(text).ok() == group.setting.default_value();
@@ -66,13 +67,13 @@ pub fn is_refused(name: &str, text: &str) -> Option<Invalid> {
     (!is_default).then(|| Invalid(format!("{name} would have no effect: {kind} groups are not served yet")))
 }
 
-/// The broker's settings that bound what groups choose, with their defaults.
+/// The broker settings that bound group configs, with their defaults.
 pub fn bounds() -> impl Iterator<Item = (&'static str, i64)> {
     let limits = BOUNDS.iter().flat_map(|bound| bound.least.iter().chain(&bound.most));
     limits.map(|limit| (limit.broker, limit.default))
 }
 
-/// What a group chooses lies between two settings of its broker.
+/// The two broker settings that bound a group config.
 struct Bound {
     name: &'static str,
     least: Option<Limit>,
@@ -85,7 +86,7 @@ struct Limit {
 }
 
 impl Bound {
-    /// `name` is what it is called towards whoever set it.
+    /// `name` is the name to use in the error message.
     fn check(&self, name: &str, layers: &Layers<'_>) -> Result<(), Invalid> {
         let value = number(self.name, layers);
         if let Some(least) = self.least.as_ref().filter(|least| value < least.in_force(layers)) {
@@ -99,20 +100,20 @@ impl Bound {
 }
 
 impl Limit {
-    /// It cannot change while the broker runs.
+    /// The limit's effective value. It is static.
     fn in_force(&self, layers: &Layers<'_>) -> i64 {
         let given = layers.statics.get(self.broker).and_then(|text| text.trim().parse().ok());
         given.unwrap_or(self.default)
     }
 }
 
-/// A whole number that holds for the group.
+/// The effective value of an integer config.
 fn number(name: &str, layers: &Layers<'_>) -> i64 {
-    let group = find(name).expect("in the table");
+    let group = find(name).expect("the config is in GROUP_SETTINGS");
     let text = layers.resolve_group(group).0;
     let value =
         text.and_then(|text| group.setting.parse(&text).ok()).or_else(|| group.setting.default_value());
-    value.and_then(|value| value.as_i64()).expect("a whole number with a default")
+    value.and_then(|value| value.as_i64()).expect("the config is an integer with a default")
 }
 
 const fn bound(name: &'static str, least: Option<Limit>, most: Option<Limit>) -> Bound {
@@ -145,67 +146,67 @@ const fn from(name: &'static str, default: &'static str) -> Synonym {
 }
 
 const ASSIGNED_AT_ONCE: Standing =
-    Accepted("partitions are distributed where the group lives, in no time worth another thread");
+    Accepted("assignments are computed on the coordinator's core, too quickly to need another thread");
 
 #[rustfmt::skip]
 pub const GROUP_SETTINGS: &[GroupSetting] = &[
     group("consumer.session.timeout.ms", Int, Text("45000"), AtLeast(1), Honoured, &[from("group.consumer.session.timeout.ms", "45000")],
-        "How long a silent member stays in a consumer group."),
+        "How long a consumer group keeps a member that sends no heartbeats."),
     group("consumer.heartbeat.interval.ms", Int, Text("5000"), AtLeast(1), Honoured, &[from("group.consumer.heartbeat.interval.ms", "5000")],
-        "How often members of a consumer group are told to send heartbeats."),
+        "The heartbeat interval given to members of a consumer group."),
     group("consumer.assignment.interval.ms", Int, Text("1000"), AtLeast(0), Honoured, &[from("group.consumer.assignment.interval.ms", "1000")],
-        "How long a consumer group waits between two assignments."),
+        "The minimum time between two assignments of a consumer group."),
     internal(group("consumer.assignor.offload.enable", Boolean, Text("true"), Any, ASSIGNED_AT_ONCE, &[from("group.consumer.assignor.offload.enable", "true")],
-        "Whether a consumer group's partitions are distributed by another thread than the coordinator's.")),
+        "Whether a consumer group's assignment is computed outside the coordinator's thread.")),
     group("share.session.timeout.ms", Int, Text("45000"), AtLeast(1), NotYet, &[from("group.share.session.timeout.ms", "45000")],
-        "How long a silent member stays in a share group."),
+        "How long a share group keeps a member that sends no heartbeats."),
     group("share.heartbeat.interval.ms", Int, Text("5000"), AtLeast(1), NotYet, &[from("group.share.heartbeat.interval.ms", "5000")],
-        "How often members of a share group are told to send heartbeats."),
+        "The heartbeat interval given to members of a share group."),
     group("share.record.lock.duration.ms", Int, Text("30000"), AtLeast(1000), NotYet, &[from("group.share.record.lock.duration.ms", "30000")],
-        "How long a member of a share group may keep a record before others get it."),
+        "How long a member of a share group may hold the lock on a record."),
     group("share.delivery.count.limit", Int, Text("5"), AtLeast(2), NotYet, &[from("group.share.delivery.count.limit", "5")],
-        "How often a record is handed out before it counts as undeliverable."),
+        "The maximum number of delivery attempts for a record."),
     group("share.partition.max.record.locks", Int, Text("2000"), AtLeast(100), NotYet, &[from("group.share.partition.max.record.locks", "2000")],
-        "How many records of a partition the members of a share group may hold at once."),
+        "The maximum number of records of a partition that a share group may have locked."),
     group("share.auto.offset.reset", String, Text("latest"), OffsetReset, NotYet, &[from("share.auto.offset.reset", "latest")],
-        "Where a share group begins to read: at the end, at the beginning, or that long ago."),
+        "Where a share group starts to read: at the latest offset, at the earliest, or a duration ago."),
     group("share.isolation.level", String, Text("read_uncommitted"), OneOf(&["read_committed", "read_uncommitted"]), NotYet, &[from("share.isolation.level", "read_uncommitted")],
         "Whether a share group gets records of transactions that are open or were aborted."),
     group("share.renew.acknowledge.enable", Boolean, Text("true"), Any, NotYet, &[from("share.renew.acknowledge.enable", "true")],
-        "Whether members of a share group may keep a record for longer."),
+        "Whether members of a share group may renew the lock on a record."),
     group("share.assignment.interval.ms", Int, Text("1000"), AtLeast(0), NotYet, &[from("group.share.assignment.interval.ms", "1000")],
-        "How long a share group waits between two assignments."),
+        "The minimum time between two assignments of a share group."),
     internal(group("share.assignor.offload.enable", Boolean, Text("true"), Any, NotYet, &[from("group.share.assignor.offload.enable", "true")],
-        "Whether a share group's partitions are distributed by another thread than the coordinator's.")),
+        "Whether a share group's assignment is computed outside the coordinator's thread.")),
     group("errors.deadletterqueue.topic.name", String, Text(""), Any, NotYet, &[from("errors.deadletterqueue.topic.name", "")],
-        "Where a share group puts what its members could not process."),
+        "The dead-letter topic for records that a share group could not process."),
     group("errors.deadletterqueue.copy.record.enable", Boolean, Text("false"), Any, NotYet, &[from("errors.deadletterqueue.copy.record.enable", "false")],
-        "Whether the record itself goes there, too."),
+        "Whether the record's content is also written to the dead-letter topic."),
     group("streams.session.timeout.ms", Int, Text("45000"), AtLeast(1), NotYet, &[from("group.streams.session.timeout.ms", "45000")],
-        "How long a silent member stays in a streams group."),
+        "How long a streams group keeps a member that sends no heartbeats."),
     group("streams.heartbeat.interval.ms", Int, Text("5000"), AtLeast(1), NotYet, &[from("group.streams.heartbeat.interval.ms", "5000")],
-        "How often members of a streams group are told to send heartbeats."),
+        "The heartbeat interval given to members of a streams group."),
     group("streams.num.standby.replicas", Int, Text("0"), AtLeast(0), NotYet, &[from("group.streams.num.standby.replicas", "0")],
-        "How many spare copies of each task's state a streams group keeps."),
+        "The number of standby replicas of each task in a streams group."),
     group("streams.initial.rebalance.delay.ms", Int, Text("3000"), AtLeast(0), NotYet, &[from("group.streams.initial.rebalance.delay.ms", "3000")],
         "How long a new streams group waits for more members."),
     group("streams.assignment.interval.ms", Int, Text("1000"), AtLeast(0), NotYet, &[from("group.streams.assignment.interval.ms", "1000")],
-        "How long a streams group waits between two assignments."),
+        "The minimum time between two assignments of a streams group."),
     group("streams.assignor.name", String, Text("sticky"), Any, NotYet, &[from("group.streams.assignors", "sticky")],
         "Which of the broker's assignors distributes a streams group's tasks."),
     internal(group("streams.assignor.offload.enable", Boolean, Text("true"), Any, NotYet, &[from("group.streams.assignor.offload.enable", "true")],
-        "Whether a streams group's tasks are distributed by another thread than the coordinator's.")),
+        "Whether a streams group's assignment is computed outside the coordinator's thread.")),
     internal(group("streams.num.warmup.replicas", Int, Text("2"), AtLeast(0), NotYet, &[from("group.streams.num.warmup.replicas", "2")],
-        "How many copies of tasks' state may be made at once before the tasks move there.")),
+        "The maximum number of warmup replicas, which restore a task's state before the task moves.")),
     internal(group("streams.acceptable.recovery.lag", Long, Text("10000"), AtLeast(0), NotYet, &[from("group.streams.acceptable.recovery.lag", "10000")],
-        "How many records a copy of a task's state may lack for the task to move there.")),
+        "The maximum lag, in records, of a replica of a task's state for the task to move there.")),
     internal(group("streams.task.offset.interval.ms", Int, Text("60000"), AtLeast(1), NotYet, &[from("group.streams.task.offset.interval.ms", "60000")],
-        "How often members of a streams group say how far their tasks' states are.")),
+        "How often members of a streams group report their task offsets.")),
     group("streams.rack.aware.assignment.tags", List, Text(""), Any, NotYet, &[from("group.streams.rack.aware.assignment.tags", "")],
-        "Tags by which spare copies of tasks' state are spread."),
+        "The client tags across which standby replicas are spread."),
 ];
 
-/// Checked in this order, once every value is known to be one.
+/// Checked in this order, after every value has been parsed.
 #[rustfmt::skip]
 const BOUNDS: &[Bound] = &[
     bound("consumer.heartbeat.interval.ms", limit("group.consumer.min.heartbeat.interval.ms", 5_000), limit("group.consumer.max.heartbeat.interval.ms", 15_000)),
@@ -223,7 +224,7 @@ const BOUNDS: &[Bound] = &[
     bound("streams.assignment.interval.ms", limit("group.streams.min.assignment.interval.ms", 0), limit("group.streams.max.assignment.interval.ms", 15_000)),
 ];
 
-/// Who is heard of more seldom than he would be declared dead is always dead.
+/// Pairs of session timeout and heartbeat interval. The timeout must be longer, or every member would expire.
 const SESSIONS: [(&str, &str); 3] = [
     ("consumer.session.timeout.ms", "consumer.heartbeat.interval.ms"),
     ("share.session.timeout.ms", "share.heartbeat.interval.ms"),
@@ -274,7 +275,7 @@ mod tests {
         let max = ("group.consumer.max.heartbeat.interval.ms", "60000");
         let dead = "consumer.session.timeout.ms must be greater than consumer.heartbeat.interval.ms";
         assert_eq!(checked(&[session, heartbeat], &[min, max]), Err(dead.to_owned()));
-        // The broker's session counts where the group has none.
+        // The broker's session timeout applies if the group sets none.
         assert_eq!(checked(&[heartbeat], &[min, max]), Ok(()));
         let short = ("group.consumer.session.timeout.ms", "20000");
         assert_eq!(checked(&[heartbeat], &[min, max, short]), Err(dead.to_owned()));

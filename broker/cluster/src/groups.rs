@@ -1,7 +1,7 @@
-//! The groups whose records are in one partition of `__consumer_offsets`, as a machine.
+//! The group coordinator's state machine for one partition of `__consumer_offsets`.
 //!
-//! A group, its members and the offsets that it has committed. Who is in it follows from the log; who waits for an answer, who was
-//! heard of when and which rebalance is under way are in no log.
+//! It holds groups, their members and their committed offsets. Membership is derived from the log. Parked
+//! requests, session deadlines and rebalances in progress exist only in memory.
 
 pub mod assignment;
 pub mod assignor;
@@ -70,24 +70,24 @@ pub struct Groups {
     sweep: Sweep,
     deletions: Deletions,
     offsets: usize,
-    /// Where transactions that are not over have offsets.
+    /// For each producer id with an open transaction, the groups in which it has pending offsets.
     in_transaction: BTreeMap<i64, BTreeSet<Name>>,
     tally: Tally,
     unreplicated: Unreplicated,
     unserved: UnservedGroups,
 }
 
-/// How much there is of everything; for metrics.
+/// Gauges and counters for metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// By type and state, as ListGroups names them.
+    /// Group counts by type and state, named as in ListGroups.
     pub groups: BTreeMap<(&'static str, &'static str), usize>,
     pub members: usize,
     pub offsets: usize,
     pub tally: Tally,
 }
 
-/// One of [`Groups::committed`].
+/// An item of [`Groups::committed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommittedOffset<'a> {
     pub group: &'a str,
@@ -96,10 +96,10 @@ pub struct CommittedOffset<'a> {
     pub offset: i64,
 }
 
-/// A tick leaves the rest to the next, so that its records are one batch.
+/// A tick stops at this many records, so that they fit in one batch. The next tick continues.
 const TICK_RECORDS_MAX: usize = 500;
 
-/// What a turn takes of the machine, beside its groups.
+/// Builds a `DecisionContext` that borrows the state machine's fields other than its groups.
 macro_rules! turn {
     ($machine:ident, $image:expr, $now:expr) => {
         Turn {
@@ -158,12 +158,12 @@ impl Machine for Groups {
             GroupRecord::OffsetCommit(said) => self.apply_offset(&said.key, said.value.as_ref()),
             GroupRecord::GroupMetadata(said) => match &said.value {
                 Some(value) => {
-                    // A group that took the name before names were protected goes on being served.
+                    // A group that took this name before names were protected continues to be served.
                     self.unserved.release(&said.key.group);
                     let group = entry(&mut self.groups, &said.key.group);
                     match &mut group.kind {
                         Kind::Classic(classic) => classic.apply(value),
-                        // The records of the one end before those of the other begin.
+                        // A consumer group's tombstones always precede the classic group's record.
                         Kind::Consumer(_) => (),
                     }
                 }
@@ -214,7 +214,7 @@ impl Machine for Groups {
 
     fn needs_replicas(command: &Command) -> bool {
         match command {
-            // A member that only stays must be heard, or its session would expire.
+            // A heartbeat of an existing member must be processed, or its session would expire.
             Command::ConsumerGroupHeartbeat(asked) => asked.request.member_epoch <= 0,
             Command::TopicsDeleted(_) | Command::Tick => false,
             command => Self::may_write(command),
@@ -367,7 +367,7 @@ impl Groups {
 
     fn apply_offset(&mut self, key: &OffsetCommitKey, value: Option<&OffsetCommitValue>) {
         let group = match value {
-            // Kafka: whoever only commits has a group all the same.
+            // Kafka: committing an offset creates the group, even without members.
             Some(_) => entry(&mut self.groups, &key.group),
             None => match self.groups.get_mut(&*key.group) {
                 Some(group) => group,
@@ -411,7 +411,7 @@ impl Groups {
 
     fn remove(&mut self, id: &str) {
         let Some((name, group)) = self.groups.remove_entry(id) else { return };
-        // What it committed ends by records of its own.
+        // Offsets are removed by their own tombstones, so keep them.
         if !group.offsets.is_empty() || group.offsets.has_pending() {
             let group = Group { offsets: group.offsets, ..Group::new(&name) };
             self.groups.insert(name, group);
@@ -424,7 +424,7 @@ fn entry<'a>(groups: &'a mut BTreeMap<Name, Group>, id: &str) -> &'a mut Group {
         let name = Name::from(id);
         groups.insert(name.clone(), Group::new(&name));
     }
-    groups.get_mut(id).expect("it was put there")
+    groups.get_mut(id).expect("the group was just inserted")
 }
 
 fn commit_offsets(
@@ -445,7 +445,8 @@ fn commit_offsets(
     }
 }
 
-/// As `commit_offsets`. Kafka: whoever says nothing of a membership is not asked for one, and a rebalance is no obstacle.
+/// As `commit_offsets`. Kafka: a request without member information skips the membership check, and a
+/// rebalance in progress is not an error.
 fn commit_in_transaction(
     groups: &mut BTreeMap<Name, Group>,
     request: &OffsetCommitRequest,
@@ -529,7 +530,8 @@ fn tick(
                     Some(Kind::Consumer(group)) => group.time_is_over(&member, wait, at, turn),
                     _ => turn.watch.forget_group(&group),
                 }
-                // What is next may be about the same group, which is not yet what these records make it.
+                // The next timer may concern the same group, to which these records have not been applied
+                // yet.
                 if !turn.records.is_empty() {
                     return;
                 }

@@ -1,16 +1,18 @@
-//! What the cluster decides, as pure state machines: no I/O, no clock, no randomness of its own.
+//! The cluster's logic as pure state machines, with no I/O, clock or randomness of their own.
 //!
-//! - [`access`]: who asks, and what they may do.
-//! - [`machine`]: the contract. Deciding reads the state and yields records; applying records changes it.
-//! - [`controller`]: the metadata machine: topics, partitions, brokers, producer ids.
-//! - [`data_dirs`]: which data directory is whose at a start, and where each partition lies.
+//! - [`access`]: principals, ACLs and authorization.
+//! - [`machine`]: the state machine contract. Deciding reads the state and yields records; applying records
+//!   changes it.
+//! - [`controller`]: the metadata state machine: topics, partitions, brokers, producer ids.
+//! - [`data_dirs`]: startup validation of the data directories and the location of each partition.
 //! - [`groups`]: consumer groups and their offsets.
-//! - [`metadata`]: the image that every broker has, and the records that it is made of.
-//! - [`quota`]: how much clients may have, and how long they wait where they took more.
-//! - [`replication`]: how far the replicas of a partition are, and who is in sync.
-//! - [`transactions`]: transactional ids, and how their transactions end.
-//! - [`setting`]: how settings are read and checked. [`topic_settings`], [`group_settings`]: those of topics and groups;
-//!   [`live_settings`]: those of brokers that change while they run. [`client_metrics`]: what clients are asked to push.
+//! - [`metadata`]: the metadata image that every broker has, and its records.
+//! - [`quota`]: client quotas and throttle times.
+//! - [`replication`]: follower progress, the high watermark and the ISR.
+//! - [`transactions`]: the transaction coordinator.
+//! - [`setting`]: parsing and validation of settings. [`topic_settings`] and [`group_settings`] list topic
+//!   and group configs, [`live_settings`] the dynamic broker settings, and [`client_metrics`] the metrics
+//!   subscriptions.
 
 pub mod access;
 pub mod client_metrics;

@@ -1,5 +1,5 @@
-//! Settings that a broker, or all of them, can be given while it runs: the defaults of topics' settings, a few of its
-//! own, and those that have no effect here.
+//! Dynamic broker settings, per broker or cluster-wide: defaults of topic configs, some of the broker's own
+//! settings, and settings that have no effect in Millstream.
 
 mod inert;
 
@@ -26,50 +26,51 @@ const fn live(
 pub const DEDUPE_BUFFER_SIZE: &str = "log.cleaner.dedupe.buffer.size";
 pub const ASSIGNMENT_INTERVAL_MS: &str = "group.consumer.assignment.interval.ms";
 
-/// Those of its own.
+/// The broker's own dynamic settings.
 #[rustfmt::skip]
 pub const LIVE_SETTINGS: &[Setting] = &[
     live("log.cleaner.backoff.ms", Long, "15000", AtLeast(0),
-        "How long compaction rests when there is nothing to do."),
+        "How long the log cleaner sleeps when there is nothing to compact."),
     live(DEDUPE_BUFFER_SIZE, Long, "134217728", Any,
-        "Memory for the keys of a log while it is compacted."),
+        "The memory for the key map of a log that is being compacted."),
     live("log.cleaner.io.buffer.load.factor", Double, "0.9", Any,
-        "How full that memory may become."),
+        "The maximum load factor of the log cleaner's key map."),
     live("log.cleaner.io.max.bytes.per.second", Double, "1.7976931348623157E308", Any,
-        "Most bytes a second that compaction reads and writes."),
+        "The maximum bytes per second that compaction reads and writes."),
     live(ASSIGNMENT_INTERVAL_MS, Int, "1000", AtLeast(0),
-        "How long a consumer group waits between two assignments."),
+        "The minimum time between two assignments of a consumer group."),
     live("max.connections", Int, "2147483647", AtLeast(0),
-        "Most connections at a time; more of them wait."),
+        "The maximum number of connections. Further connections wait."),
     live("max.connections.per.ip", Int, "2147483647", AtLeast(0),
-        "Most connections at a time from one address; more of them are closed."),
+        "The maximum number of connections from one address. Further connections are closed."),
     live("max.connections.per.ip.overrides", Kind::String, "", AddressLimits,
-        "Other limits for some addresses, as address:limit."),
+        "Per-address overrides of max.connections.per.ip, as address:limit."),
     live("max.connection.creation.rate", Int, "2147483647", AtLeast(0),
-        "Most new connections a second; more of them wait."),
+        "The maximum number of new connections per second. Further connections wait."),
     Setting { importance: Low, ..live("producer.id.expiration.ms", Int, "86400000", AtLeast(1),
         "How long an idle producer's sequence numbers are remembered.") },
     Setting { importance: Low, ..live("transaction.partition.verification.enable", Boolean, "true", Any,
-        "Whether a produce of an old client is checked to belong to a transaction.") },
+        "Whether to verify that an older client's transactional produce belongs to an open transaction.") },
 ];
 
-/// They exist only as dynamic settings.
+/// These exist only as dynamic settings.
 #[rustfmt::skip]
 const REPLICATION_RATES: &[Setting] = &[
     live("leader.replication.throttled.rate", Long, "9223372036854775807", AtLeast(0),
-        "Most bytes a second that a leader sends to throttled replicas."),
+        "The maximum bytes per second that a leader sends to throttled replicas."),
     live("follower.replication.throttled.rate", Long, "9223372036854775807", AtLeast(0),
-        "Most bytes a second that throttled replicas fetch."),
+        "The maximum bytes per second that throttled replicas fetch."),
 ];
 
-/// What Kafka wants for the keys of each of its threads.
+/// Kafka's minimum key map size per cleaner thread.
 const DEDUPE_BUFFER_SIZE_MIN: i64 = 1 << 20;
 
 const fn of_keys(name: &'static str, kind: Kind) -> Setting {
     Setting { name, kind, default: Null, valid: Any, importance: Medium, standing: Honoured, doc: "" }
 }
 
-/// A listener's own, whose names have [`LISTENER_PREFIX`] and the listener before them. The broker's table tells of them.
+/// Per-listener TLS key settings, prefixed with [`LISTENER_PREFIX`] and the listener name. They are
+/// documented in the broker's settings table.
 const KEY_SETTINGS: &[Setting] = &[
     of_keys("ssl.keystore.location", Kind::String),
     of_keys("ssl.keystore.password", Password),
@@ -83,28 +84,28 @@ const KEY_SETTINGS: &[Setting] = &[
     of_keys("ssl.truststore.type", Kind::String),
 ];
 
-/// What the names of a listener's own settings begin with.
+/// The prefix of per-listener settings.
 pub const LISTENER_PREFIX: &str = "listener.name.";
 
-/// The setting of that name, if it can change while the broker runs.
+/// Finds a dynamic setting by name.
 pub fn find(name: &str) -> Option<Setting> {
     let rate = || REPLICATION_RATES.iter().copied().find(|setting| setting.name == name);
     let acting = own(name).or_else(|| changeable_default(name)).or_else(rate);
     acting.or_else(|| key_setting(name)).or_else(|| listener_limit(name)).or_else(|| without_effect(name))
 }
 
-/// The listener in a name, and what follows it.
+/// Splits a per-listener setting into the listener name and the setting name.
 pub fn split_listener(name: &str) -> Option<(&str, &str)> {
     name.strip_prefix(LISTENER_PREFIX)?.split_once('.')
 }
 
-/// As [`find`], of a listener's limits on connections.
+/// As [`find`], for a listener's connection limits only.
 pub fn listener_limit(name: &str) -> Option<Setting> {
     let (_, limit) = split_listener(name)?;
     own(limit).filter(|_| ["max.connections", "max.connection.creation.rate"].contains(&limit))
 }
 
-/// As [`find`], of those that are only stored.
+/// As [`find`], for settings that are stored but have no effect.
 pub fn without_effect(name: &str) -> Option<Setting> {
     let cluster_wide = match split_listener(name) {
         Some((_, own)) => inert::cluster_wide(own).filter(|_| own == "num.network.threads"),
@@ -113,27 +114,27 @@ pub fn without_effect(name: &str) -> Option<Setting> {
     cluster_wide.or_else(|| per_broker_only(name))
 }
 
-/// As [`find`], of those that cannot be set for all brokers.
+/// As [`find`], for settings that cannot be set cluster-wide.
 pub fn per_broker_only(name: &str) -> Option<Setting> {
     inert::per_broker(split_listener(name).map_or(name, |(_, own)| own))
 }
 
-/// As [`find`], of a listener's keys.
+/// As [`find`], for a listener's keystore and truststore settings only.
 pub fn key_setting(name: &str) -> Option<Setting> {
     let (_, own) = split_listener(name)?;
     KEY_SETTINGS.iter().copied().find(|setting| setting.name == own)
 }
 
-/// As [`find`], of a broker's own.
+/// As [`find`], for [`LIVE_SETTINGS`] only.
 pub fn own(name: &str) -> Option<Setting> {
     LIVE_SETTINGS.iter().copied().find(|setting| setting.name == name)
 }
 
-/// Whether what holds after a change can hold, beyond each value's being valid.
+/// Validates the effective configuration after a change, beyond the validity of each value.
 pub fn check(before: &Layers<'_>, after: &Layers<'_>) -> Result<(), Invalid> {
     let number = |layers: &Layers<'_>, name| {
-        let setting = own(name).expect("in the table");
-        layers.of_broker(&setting).and_then(|value| value.as_i64()).expect("a whole number with a default")
+        let setting = own(name).expect("the setting is in LIVE_SETTINGS");
+        layers.of_broker(&setting).and_then(|value| value.as_i64()).expect("the setting is an integer with a default")
     };
     let changed = |name| Some(number(after, name)).filter(|now| *now != number(before, name));
     if let Some(bytes) = changed(DEDUPE_BUFFER_SIZE) {
@@ -160,7 +161,7 @@ mod tests {
         pairs.iter().copied().collect()
     }
 
-    /// What becomes of a change of one broker's settings, where all brokers' are others.
+    /// Validates a change of one broker's dynamic settings.
     fn changed(
         before: &[(&'static str, &'static str)],
         after: &[(&'static str, &'static str)],
@@ -201,7 +202,7 @@ mod tests {
         let threads = [("log.cleaner.threads", "2")];
         assert_eq!(changed(&NONE, &[(DEDUPE_BUFFER_SIZE, "2097153")], &NONE, &threads), refused);
         assert_eq!(changed(&NONE, &[(DEDUPE_BUFFER_SIZE, "2097154")], &NONE, &threads), Ok(()));
-        // What the broker was started with is not judged again.
+        // Static settings are not validated again.
         let small = [(DEDUPE_BUFFER_SIZE, "5")];
         assert_eq!(changed(&NONE, &[("log.cleaner.backoff.ms", "5")], &NONE, &small), Ok(()));
     }
@@ -217,7 +218,7 @@ mod tests {
                    group.consumer.min.assignment.interval.ms";
         let least = [("group.consumer.min.assignment.interval.ms", "10")];
         assert_eq!(changed(&NONE, &interval("9"), &NONE, &least), Err(min.to_owned()));
-        // Without its own, the other layer's would hold.
+        // Removing the broker's own value makes the cluster-wide one effective.
         assert_eq!(changed(&interval("20"), &NONE, &interval("9"), &least), Err(min.to_owned()));
         assert_eq!(changed(&interval("9"), &interval("9"), &NONE, &least), Ok(()));
     }

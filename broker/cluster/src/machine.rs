@@ -1,8 +1,8 @@
-//! What the machines of this crate have in common.
+//! Types shared by this crate's state machines.
 //!
-//! A machine's history is a log of records. What it does falls in two halves: deciding says what to append and what to answer,
-//! applying takes in what the log holds. Recovery is `apply` in a loop, the same code; a machine that loses its log is dropped
-//! whole, and nothing has to be undone.
+//! A state machine's history is a log of records. Deciding yields the records to append and the reply;
+//! applying updates the state from a record. Recovery runs the same `apply` in a loop. A state machine that
+//! loses its log is dropped, so nothing is ever undone.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,35 +11,36 @@ use protocol::primitives::EncodeError;
 
 use crate::metadata::Image;
 
-/// Milliseconds since 1970. Always an argument: nothing here reads a clock.
+/// Milliseconds since the Unix epoch. Always passed in, because this crate reads no clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Timestamp(pub i64);
 
-/// Milliseconds that whoever runs a machine counts evenly, from anywhere: nobody is missed because the wall's clock was set.
+/// Monotonic milliseconds from an arbitrary origin, so that setting the wall clock expires no session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Uptime(pub i64);
 
-/// When something is decided, by both clocks.
+/// The time of a decision on both clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
-    /// What is written down, and compared with what was written.
+    /// Used for timestamps in records and for comparisons with them.
     pub wall: Timestamp,
-    /// What clients are timed by.
+    /// Used for timeouts.
     pub uptime: Uptime,
 }
 
-/// Names a request until it is answered. Whoever runs the machine gives the numbers.
+/// Identifies a request until it gets its reply. The state machine's driver assigns the numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// An answer and the request that it is for: perhaps one that was asked long before.
+/// A reply with the ticket of its request, which may have arrived much earlier.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer<Reply> {
     pub ticket: Ticket,
     pub reply: Reply,
 }
 
-/// What to append, all of it or nothing, and what to answer once that is safe. Without records the answer is safe at once.
+/// The records to append atomically, and the reply to send once they are durable. Without records the reply
+/// can be sent immediately.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decision<Record, Reply> {
     pub records: Vec<Record>,
@@ -47,7 +48,7 @@ pub struct Decision<Record, Reply> {
 }
 
 impl<Record, Reply> Decision<Record, Reply> {
-    /// A refusal, or an answer that changes nothing.
+    /// A decision without records.
     pub fn answer(reply: Reply) -> Self {
         Self { records: Vec::new(), reply }
     }
@@ -57,40 +58,40 @@ impl<Record, Reply> Decision<Record, Reply> {
     }
 }
 
-/// A key and a value's bytes as a log keeps them.
+/// The encoded key and value of a log record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyValue {
     pub key: bytes::Bytes,
     pub value: Option<bytes::Bytes>,
 }
 
-/// Whose transaction records belong to.
+/// The producer whose transaction a record belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerEpoch {
     pub producer_id: i64,
     pub epoch: i16,
 }
 
-/// Something in the log above the high watermark that is about to be applied.
+/// A write above the high watermark that is about to be applied.
 #[derive(Debug)]
 pub struct Write<'a, Record> {
     pub change: Change<'a, Record>,
-    /// It is replicated once the high watermark is here.
+    /// The write is replicated once the high watermark reaches this offset.
     pub end_offset: i64,
-    /// It was found while loading: an earlier leader may have acknowledged it.
+    /// The write was found while loading, so an earlier leader may have acknowledged it.
     pub is_inherited: bool,
 }
 
 #[derive(Debug)]
 pub enum Change<'a, Record> {
-    /// One that is no part of a transaction.
+    /// A non-transactional record.
     Record(&'a Record),
     Marker {
         producer_id: i64,
     },
 }
 
-/// By name, the end offset of the last write that is not replicated yet.
+/// For each name, the end offset of its last unreplicated write.
 #[derive(Debug, Default)]
 pub(crate) struct Barriers {
     ends: BTreeMap<Box<str>, i64>,
@@ -112,36 +113,37 @@ impl Barriers {
         }
     }
 
-    /// 0 if everything under that name is replicated.
+    /// Returns 0 if all writes under this name are replicated.
     pub(crate) fn of(&self, name: &str) -> i64 {
         self.ends.get(name).copied().unwrap_or(0)
     }
 }
 
-/// What a coordinator does for the clients whose records are in one partition of an internal topic.
+/// A coordinator's state machine for one partition of an internal topic.
 ///
-/// Much of it is in no log (who waits for an answer, who was heard of when), and that, deciding changes. So what was decided must
-/// be appended and applied before the next command; if it cannot be, the machine is dropped and read anew from its log, as after
-/// any failover.
+/// Much of its state is not logged (parked requests, session deadlines), and deciding changes that state. A
+/// decision must therefore be appended and applied before the next command. If that fails, the state machine
+/// is dropped and reloaded from its log, as after a failover.
 pub trait Machine: Sized {
     type Settings;
     type Command;
     type Record;
     type Reply;
-    /// Why a record of the log cannot be taken in.
+    /// The error for a corrupt record.
     type Damage: std::error::Error;
 
-    /// What the partition is called towards people.
+    /// What the partition holds, as named in log messages.
     const SUBJECT: &'static str;
 
-    /// Whether [`Uptime`] stands still while answers wait for the log, so that no session expires over a stall.
+    /// Whether [`Uptime`] pauses while replies wait for the log, so that a stall expires no session.
     const PAUSES_IN_STALLS: bool = true;
 
-    /// Of an empty log.
+    /// Creates the state for an empty log.
     fn new(settings: Arc<Self::Settings>) -> Self;
 
-    /// The records are to be appended, all or none, and applied at once, before anything else is decided; the answers, some of them
-    /// perhaps to earlier commands, are safe to give when everything appended so far is.
+    /// Decides a command. The records must be appended atomically and applied before the next command. The
+    /// replies, which may include some for earlier commands, can be sent once everything appended so far is
+    /// durable.
     fn decide(
         &mut self,
         command: Self::Command,
@@ -149,19 +151,19 @@ pub trait Machine: Sized {
         now: Moment,
     ) -> Decision<Self::Record, Vec<Answer<Self::Reply>>>;
 
-    /// Takes in a record: right after it was appended, and when the log is read.
+    /// Applies a record, right after it was appended or while the log is loaded.
     fn apply(&mut self, record: &Self::Record);
 
-    /// Takes in a record of a transaction that is not over. It counts for nothing until then.
+    /// Applies a record of an open transaction. It takes effect only when the transaction commits.
     fn apply_pending(&mut self, record: &Self::Record, producer_id: i64);
 
-    /// A transaction is over: its marker is in the log.
+    /// Ends a transaction whose marker is in the log.
     fn end_transaction(&mut self, producer_id: i64, is_committed: bool);
 
-    /// Takes in the key of a record that [`Machine::from_bytes`] does not know.
+    /// Applies the key of a record that [`Machine::from_bytes`] does not know.
     fn apply_unknown(&mut self, _key: &[u8], _is_tombstone: bool) {}
 
-    /// What operators must be told about the log that was read.
+    /// A warning for operators about the loaded log.
     fn warning(&self) -> Option<String> {
         None
     }
@@ -169,42 +171,43 @@ pub trait Machine: Sized {
     /// Called before a write to a replicated log is applied, in log order.
     fn note_unreplicated(&mut self, _write: &Write<'_, Self::Record>) {}
 
-    /// Everything below is replicated. Called before each command.
+    /// Reports the high watermark. Called before each command.
     fn note_high_watermark(&mut self, _high_watermark: i64) {}
 
-    /// If the command leaves no records, the high watermark at which its answers are safe, judged by the writes that
-    /// were noted. `None`: the end of the log.
+    /// For a command that writes no records, the high watermark at which its replies can be sent, based on
+    /// the unreplicated writes reported so far. `None` means the log end offset.
     fn depends_on(&self, _command: &Self::Command) -> Option<i64> {
         None
     }
 
-    /// Whether a command is refused undecided while too few replicas are in sync: a client's write, which could only
-    /// time out and take effect later.
+    /// Whether to reject a command without deciding it while the ISR is too small. True for client writes,
+    /// which would only time out and take effect later.
     fn needs_replicas(_command: &Self::Command) -> bool {
         false
     }
 
-    /// The log is read to its end.
+    /// Called once the entire log has been applied.
     fn loaded(&mut self, image: &Image, now: Moment) -> Decision<Self::Record, Vec<Answer<Self::Reply>>>;
 
-    /// When it wants [`Machine::tick`]. Sometimes there is nothing to do then.
+    /// When [`Machine::tick`] is next due. The tick may turn out to have nothing to do.
     fn deadline(&self) -> Option<Uptime>;
 
-    /// The time of [`Machine::deadline`] has come.
+    /// The command to decide when [`Machine::deadline`] is reached.
     fn tick() -> Self::Command;
 
-    /// Whether a command may leave records.
+    /// Whether a command may write records.
     fn may_write(command: &Self::Command) -> bool;
 
-    /// Whose transaction the records of a command belong to, if to any.
+    /// The transaction that a command's records belong to, if any.
     fn transaction_of(command: &Self::Command) -> Option<ProducerEpoch>;
 
-    /// As the key and value of a log record.
+    /// Encodes the key and value of a log record.
     ///
     /// # Errors
-    /// If a text in it is too long for Kafka's format.
+    /// If a string is too long for Kafka's format.
     fn to_bytes(record: &Self::Record) -> Result<KeyValue, EncodeError>;
 
-    /// Reads a log record, in any version. `None`: of a kind that this version does not know, to be passed over as Kafka does.
+    /// Decodes a log record of any version. Returns `None` for an unknown record type, which is skipped as in
+    /// Kafka.
     fn from_bytes(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self::Record>, Self::Damage>;
 }

@@ -1,4 +1,5 @@
-//! The image: all that every broker knows of the cluster. Each core has its own and applies the same records to it.
+//! The metadata image: what every broker knows about the cluster. Each core has its own and applies the same
+//! records to it.
 
 pub mod bootstrap;
 pub mod brokers;
@@ -34,21 +35,21 @@ pub struct Image {
     pub cluster_id: String,
     /// The offset of the last record applied; -1 at first.
     pub offset: i64,
-    /// Finalised levels. An absent feature is at level 0.
+    /// Finalized feature levels. An absent feature is at level 0.
     pub features: BTreeMap<String, i16>,
     pub brokers: BTreeMap<i32, Broker>,
     pub controllers: BTreeMap<i32, RegisterControllerRecord>,
     pub topics: Topics,
     pub configs: Configs,
-    /// The first producer id that was not given out.
+    /// The first producer id that has not been allocated.
     pub next_producer_id: i64,
     pub security: Security,
-    /// Records of a metadata transaction that has begun and not ended.
+    /// The records of the open metadata transaction.
     pending: Option<Vec<(MetadataRecord, i64)>>,
 }
 
-/// A record that contradicts what the image holds: the log is damaged or written by something that this version does not
-/// understand. The image must not be used further.
+/// A record that contradicts the image: the log is corrupt, or was written by something that this version
+/// does not understand. The image must not be used afterwards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApplyError {
     pub offset: i64,
@@ -71,7 +72,7 @@ impl Image {
         }
     }
 
-    /// Takes in the record at `offset`. The records of a metadata transaction count when it ends.
+    /// Applies the record at `offset`. The records of a metadata transaction take effect when it ends.
     pub fn apply(&mut self, record: &MetadataRecord, offset: i64) -> Result<(), ApplyError> {
         let refused = |reason| ApplyError { offset, reason };
         match (record, self.pending.take()) {
@@ -98,12 +99,13 @@ impl Image {
         Ok(())
     }
 
-    /// A feature's finalised level; 0 if it was never raised.
+    /// A feature's finalized level, or 0 if it was never set.
     pub fn feature(&self, name: &str) -> i16 {
         self.features.get(name).copied().unwrap_or(0)
     }
 
-    /// In which records are written: the newest, until the cluster has said.
+    /// The version in which records are written. It is the newest one until the cluster has finalized a
+    /// level.
     pub fn metadata_version(&self) -> i16 {
         match self.feature(features::METADATA_VERSION) {
             0 => METADATA_VERSION_MAX,
@@ -111,7 +113,7 @@ impl Image {
         }
     }
 
-    /// Whether records can say in which directory a replica lies.
+    /// Whether the metadata version records the directory of each replica.
     pub fn names_directories(&self) -> bool {
         self.metadata_version() >= DIRECTORIES_SINCE
     }
@@ -122,12 +124,12 @@ impl Image {
         self.brokers.get(&replica).is_some_and(|broker| serves(broker) && broker.has_replica(partition))
     }
 
-    /// A metadata transaction has begun and not ended.
+    /// Whether a metadata transaction is open.
     pub fn is_in_transaction(&self) -> bool {
         self.pending.is_some()
     }
 
-    /// Where a topic's settings may have been set, as seen by one broker with what it was started with.
+    /// The config layers of a topic, as seen by one broker with its static settings.
     pub fn topic_layers<'a>(&'a self, topic: &str, node_id: i32, statics: &'a Overrides) -> Layers<'a> {
         Layers {
             own: self.configs.of(ResourceKind::Topic, topic),
@@ -138,7 +140,7 @@ impl Image {
         }
     }
 
-    /// As [`Image::topic_layers`] of a group, which need not exist.
+    /// As [`Image::topic_layers`], for a group, which need not exist.
     pub fn group_layers<'a>(&'a self, group: &str, node_id: i32, statics: &'a Overrides) -> Layers<'a> {
         Layers {
             own: self.configs.of(ResourceKind::Group, group),
@@ -147,14 +149,14 @@ impl Image {
         }
     }
 
-    /// The settings that hold for a topic.
+    /// The effective configuration of a topic.
     pub fn topic_config(&self, topic: &str, node_id: i32, statics: &Overrides) -> TopicConfig {
         TopicConfig::resolve(&self.topic_layers(topic, node_id, statics))
     }
 
-    /// Records that build this image from nothing, in Kafka's order: what a snapshot holds. Made one by one.
+    /// The records that rebuild this image, in Kafka's order, as in a snapshot. They are produced lazily.
     pub fn records(&self) -> impl Iterator<Item = MetadataRecord> {
-        // First of all, because it says how to read the rest.
+        // The metadata version comes first, because it determines how the rest is read.
         let version = self.features.get_key_value(features::METADATA_VERSION);
         let others = self.features.iter().filter(|(name, _)| *name != features::METADATA_VERSION);
         let features =
@@ -194,7 +196,7 @@ impl Image {
             }
             R::BrokerRegistrationChange(it) => {
                 let makes_sense = self.registered(it.broker_id, it.broker_epoch)?.change(it);
-                fine_if(makes_sense, || format!("no such change of a registration: {it:?}"))
+                fine_if(makes_sense, || format!("invalid broker registration change: {it:?}"))
             }
             R::FenceBroker(it) => self.registered(it.id, it.epoch).map(|broker| broker.is_fenced = true),
             R::UnfenceBroker(it) => self.registered(it.id, it.epoch).map(|broker| broker.is_fenced = false),
@@ -207,7 +209,7 @@ impl Image {
                 Ok(())
             }
             R::Topic(it) => fine_if(self.topics.add(&it.name, it.topic_id), || {
-                format!("there is a topic of the name {} or the id {}", it.name, it.topic_id)
+                format!("a topic with the name {} or the id {} already exists", it.name, it.topic_id)
             }),
             R::Partition(it) => fine_if(self.topics.set_partition(it), || {
                 format!("partition {} of the unknown topic {}", it.partition_id, it.topic_id)
@@ -233,7 +235,7 @@ impl Image {
             R::ProducerIds(it) => self.allocate(it),
             R::NoOp(_) | R::ZkMigrationState(_) => Ok(()),
             R::BeginTransaction(_) | R::EndTransaction(_) | R::AbortTransaction(_) => {
-                unreachable!("apply() keeps these to itself")
+                unreachable!("apply() handles transaction records itself")
             }
             R::DelegationToken(_)
             | R::RemoveDelegationToken(_)
@@ -283,7 +285,7 @@ impl Image {
     }
 
     fn allocate(&mut self, record: &ProducerIdsRecord) -> Result<(), String> {
-        // Going back would give an id to two producers.
+        // Going back would allocate the same id to two producers.
         if record.next_producer_id <= self.next_producer_id {
             let (next, now) = (record.next_producer_id, self.next_producer_id);
             return Err(format!("next producer id {next} is not above {now}"));

@@ -1,7 +1,7 @@
-//! Quotas: whose limit holds for a client, how much was taken of it, and how long to wait where that was too much.
+//! Client quotas: which limit applies, how much of it is used, and the throttle time for exceeding it.
 //!
-//! - [`find`]: the limit, and who shares it.
-//! - [`Rate`]: what was taken over the last seconds, for bytes, time and connections.
+//! - [`find`]: the limit, and the clients that share it.
+//! - [`Rate`]: usage over the last seconds, for bytes, request time and connections.
 //! - [`TokenBucket`], [`Mutations`]: partitions created and deleted.
 
 mod holder;
@@ -14,12 +14,12 @@ pub use mutations::Mutations;
 pub use rate::Rate;
 pub use token_bucket::TokenBucket;
 
-/// What a quota limits. Kafka's names.
+/// What a quota limits, under Kafka's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum QuotaType {
     Produce,
     Fetch,
-    /// The time of cores.
+    /// The time that cores spend on requests.
     Request,
     ControllerMutation,
 }
@@ -27,7 +27,7 @@ pub enum QuotaType {
 impl QuotaType {
     pub const ALL: [Self; 4] = [Self::Produce, Self::Fetch, Self::Request, Self::ControllerMutation];
 
-    /// As AlterClientQuotas calls it.
+    /// The quota's key in AlterClientQuotas.
     pub const fn key(self) -> &'static str {
         match self {
             Self::Produce => "producer_byte_rate",
@@ -47,7 +47,7 @@ impl QuotaType {
     }
 }
 
-/// Over how long quotas are measured: so many samples of so many milliseconds.
+/// The measurement window of quotas: `samples` samples of `sample_ms` each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
     pub samples: i64,
@@ -55,7 +55,7 @@ pub struct Window {
 }
 
 impl Window {
-    /// What may be taken at once by who took nothing for long, at so much a second.
+    /// The burst that an idle client may use at once, for a limit of `rate` per second.
     pub fn volume(self, rate: f64) -> f64 {
         rate * ((self.samples - 1).max(1) * self.sample_ms) as f64 / 1000.0
     }

@@ -1,7 +1,7 @@
-//! What the leader of a partition knows of its replicas, and the rules that follow: how far all have it, who is in sync.
+//! A partition leader's view of its followers, and the rules for the high watermark and the ISR.
 //!
-//! A set of replicas in sync counts when the controller has written it down. Until then the leader goes by the larger set, the
-//! old and the new one together, so that nothing counts as kept that a later leader may lack.
+//! An ISR change takes effect when the controller has committed it. Until then the leader uses the union of
+//! the old and the new ISR, so that no record counts as committed that a later leader may lack.
 //!
 //! `leader_end` is always the leader's durable offset. Followers fetch beyond it, so they may be ahead.
 
@@ -9,60 +9,61 @@ use protocol::error_code::ErrorCode;
 
 use crate::metadata::Partition;
 
-/// Who leads a partition, and what it knows of those who follow.
+/// A leader's replication state for one partition in one leader epoch.
 #[derive(Clone, Debug)]
 pub struct Leadership {
     node_id: i32,
     pub leader_epoch: i32,
     pub partition_epoch: i32,
-    /// Where this epoch began.
+    /// The start offset of this leader epoch.
     epoch_start: i64,
-    /// In sync, as the controller wrote it.
+    /// The ISR as committed by the controller.
     isr: Vec<i32>,
-    /// As the leader has asked for it, until it is certain what came of that.
+    /// The ISR that the leader has proposed, until the outcome is known.
     proposed: Option<Vec<i32>>,
     followers: Vec<Follower>,
 }
 
-/// What the leader has heard of another replica since its epoch began.
+/// A follower's progress since the start of the leader epoch.
 #[derive(Clone, Copy, Debug)]
 struct Follower {
     id: i32,
-    /// Of its registration, as it said itself.
+    /// The broker epoch from the follower's last fetch.
     broker_epoch: i64,
-    /// It has everything below; -1 before its first fetch.
+    /// The follower's log end offset, or -1 before its first fetch.
     end_offset: i64,
     start_offset: i64,
-    /// When it last had all that the leader had. Times are of a clock that nobody sets.
+    /// When the follower was last fully caught up. All times are monotonic.
     caught_up_ms: i64,
     fetched_ms: i64,
-    /// Where the leader's log ended then.
+    /// The leader's end offset at the time of the last fetch.
     leader_end: i64,
 }
 
-/// Longer ago than anybody may be behind.
+/// A time further in the past than any permitted lag.
 const NEVER: i64 = i64::MIN / 2;
 
-/// A fetch of a follower.
+/// The position reported by a follower's fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fetched {
     pub replica_id: i32,
     pub broker_epoch: i64,
-    /// From here on: it has everything below.
+    /// The fetch offset. The follower has every record below it.
     pub offset: i64,
     pub log_start_offset: i64,
 }
 
-/// The rules that an operator sets.
+/// The replication settings of a partition.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// min.insync.replicas, no more than there are replicas.
+    /// min.insync.replicas, capped at the replica count.
     pub isr_min: usize,
     /// replica.lag.time.max.ms
     pub lag_max_ms: i64,
 }
 
-/// A set in sync as the leader would have it: each member with the epoch that it was heard of in, -1 where nobody checks.
+/// An ISR change to send in AlterPartition. Each member comes with the broker epoch from its last fetch, or
+/// -1 to skip the check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposal {
     pub leader_epoch: i32,
@@ -70,21 +71,23 @@ pub struct Proposal {
     pub isr: Vec<(i32, i64)>,
 }
 
-/// What a controller's answer tells of a proposal.
+/// The outcome of an ISR proposal, according to the controller's response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Taken {
         isr: Vec<i32>,
         partition_epoch: i32,
     },
-    /// It was never written down.
+    /// The proposal was definitely not committed.
     Refused,
-    /// The partition has changed, and the metadata will say how. It may be by this very proposal, if an answer was lost.
+    /// The partition has changed, and the metadata will show how. The change may be this very proposal, if a
+    /// response was lost.
     Overtaken,
 }
 
 impl Verdict {
-    /// Of an answer with an error. None: it says nothing; ask again.
+    /// Classifies an error response. `None` means that the outcome is unknown and the request must be
+    /// retried.
     pub fn of_error(error: ErrorCode) -> Option<Self> {
         match error {
             ErrorCode::INELIGIBLE_REPLICA | ErrorCode::OPERATION_NOT_ATTEMPTED => Some(Self::Refused),
@@ -100,7 +103,7 @@ impl Verdict {
 }
 
 impl Leadership {
-    /// A leadership begins: nothing is known of anybody.
+    /// Starts a leader epoch, with no follower progress known yet.
     pub fn begin(partition: &Partition, node_id: i32, end_offset: i64, now_ms: i64) -> Self {
         let mut this = Self {
             node_id,
@@ -115,7 +118,7 @@ impl Leadership {
         this
     }
 
-    /// The controller has written something down about the partition, in the same leader epoch.
+    /// Applies a metadata change of the partition within the same leader epoch.
     pub fn follow(&mut self, partition: &Partition, now_ms: i64) {
         self.know_replicas(partition, now_ms);
         if partition.partition_epoch > self.partition_epoch {
@@ -134,7 +137,7 @@ impl Leadership {
                     broker_epoch: -1,
                     end_offset: -1,
                     start_offset: -1,
-                    // Kafka: whoever is in sync has as much time as if it had just been heard of.
+                    // Kafka: an ISR member starts with the full lag allowance, as if it had just caught up.
                     caught_up_ms: if self.isr.contains(&id) { now_ms } else { NEVER },
                     fetched_ms: NEVER,
                     leader_end: 0,
@@ -151,7 +154,7 @@ impl Leadership {
         self.follower(id).is_some()
     }
 
-    /// Whether a follower in sync has come as far as an offset.
+    /// Whether a follower is in the ISR and has reached `offset`.
     pub fn has_at(&self, id: i32, offset: i64) -> bool {
         self.isr.contains(&id) && self.follower(id).is_some_and(|follower| follower.end_offset >= offset)
     }
@@ -160,32 +163,33 @@ impl Leadership {
         &self.isr
     }
 
-    /// The ISR that the controller has been asked for, while the outcome is unknown.
+    /// The proposed ISR, while the outcome is unknown.
     pub fn proposed(&self) -> Option<&[i32]> {
         self.proposed.as_deref()
     }
 
-    /// The offset at which the leadership began.
+    /// The start offset of the leader epoch.
     pub fn epoch_start(&self) -> i64 {
         self.epoch_start
     }
 
-    /// Nobody else has the partition.
+    /// Whether the leader is the only replica.
     pub fn is_alone(&self) -> bool {
         self.followers.is_empty()
     }
 
-    /// Enough replicas are in sync to take what all of them must have.
+    /// Whether the ISR has at least min.insync.replicas members.
     pub fn has_enough(&self, limits: Limits) -> bool {
         self.isr.len() >= limits.isr_min.min(self.followers.len() + 1)
     }
 
-    /// Takes in how far a follower is. False: it is none.
+    /// Records a follower's fetch. Returns false if the broker is not a follower of this partition.
     pub fn fetched(&mut self, fetched: Fetched, leader_end: i64, now_ms: i64) -> bool {
         let Some(follower) = self.followers.iter_mut().find(|it| it.id == fetched.replica_id) else {
             return false;
         };
-        // Kafka: it was on its way while the broker started again, maybe with another disk.
+        // Kafka: ignore a fetch that was in flight while the broker restarted, possibly with a different
+        // disk.
         if (0..follower.broker_epoch).contains(&fetched.broker_epoch) {
             return true;
         }
@@ -193,7 +197,7 @@ impl Leadership {
         if fetched.offset >= leader_end {
             follower.caught_up_ms = follower.caught_up_ms.max(now_ms);
         } else if fetched.offset >= follower.leader_end {
-            // It has what the leader had when it last asked.
+            // The follower has reached the leader's end offset as of its previous fetch.
             follower.caught_up_ms = follower.caught_up_ms.max(follower.fetched_ms);
         }
         (follower.broker_epoch, follower.end_offset) = (fetched.broker_epoch, fetched.offset);
@@ -213,8 +217,8 @@ impl Leadership {
         }
     }
 
-    /// Up to where every replica that counts has the log. `high_watermark`: as it was; it never goes back. `may_join`: whether a
-    /// broker could be taken in at all.
+    /// Computes the high watermark, which never falls below the previous `high_watermark`. It waits for the
+    /// ISR and for caught-up followers that `may_join` accepts as eligible for the ISR.
     pub fn high_watermark(
         &self,
         high_watermark: i64,
@@ -223,7 +227,8 @@ impl Leadership {
         now_ms: i64,
         may_join: impl Fn(i32, i64) -> bool,
     ) -> i64 {
-        // Kafka: whoever may lead next although it left the set has everything up to here, and no more.
+        // Kafka: do not advance below min.insync.replicas. Replicas in the ELR may lead next, and have only
+        // the records up to here.
         if !self.has_enough(limits) {
             return high_watermark;
         }
@@ -235,18 +240,18 @@ impl Leadership {
         ends.fold(leader_end, i64::min).max(high_watermark)
     }
 
-    /// Below it no replica that is there has records any more.
+    /// The lowest log start offset among the leader and its live followers.
     pub fn low_watermark(&self, leader_start: i64, is_there: impl Fn(i32) -> bool) -> i64 {
         let there = self.followers.iter().filter(|follower| is_there(follower.id));
         there.map(|follower| follower.start_offset).fold(leader_start, i64::min)
     }
 
-    /// By the larger of the sets that may hold.
+    /// Whether the broker is in the committed or the proposed ISR.
     fn is_member(&self, id: i32) -> bool {
         self.isr.contains(&id) || self.proposed.as_ref().is_some_and(|proposed| proposed.contains(&id))
     }
 
-    /// A follower that has come far enough is to join.
+    /// Proposes adding a follower to the ISR if it has caught up.
     pub fn expand(
         &mut self,
         replica_id: i32,
@@ -267,7 +272,7 @@ impl Leadership {
         Some(self.propose(isr))
     }
 
-    /// Those that are behind for too long are to leave.
+    /// Proposes removing the followers that have lagged for too long from the ISR.
     pub fn shrink(&mut self, leader_end: i64, limits: Limits, now_ms: i64) -> Option<Proposal> {
         if self.proposed.is_some() {
             return None;
@@ -291,7 +296,8 @@ impl Leadership {
         proposal
     }
 
-    /// Takes in the answer to a proposal, unless the metadata was faster: then another one may be under way.
+    /// Applies the outcome of a proposal. It is ignored if the metadata changed first, since another proposal
+    /// may then be in flight.
     pub fn conclude(&mut self, proposal: &Proposal, verdict: Verdict) {
         if (proposal.leader_epoch, proposal.partition_epoch) != (self.leader_epoch, self.partition_epoch) {
             return;
@@ -343,12 +349,12 @@ mod tests {
         let mut leading = Leadership::begin(&partition(&[1, 2, 3], 0), 1, 10, 1000);
         let watermark =
             |leading: &Leadership, before| leading.high_watermark(before, 50, LIMITS, 2000, anybody);
-        assert_eq!(watermark(&leading, 5), 5, "nobody was heard of");
+        assert_eq!(watermark(&leading, 5), 5, "no follower has fetched yet");
         fetch(&mut leading, 2, 40, 50, 1500);
         assert_eq!(watermark(&leading, 5), 5);
         fetch(&mut leading, 3, 30, 50, 1500);
         assert_eq!(watermark(&leading, 5), 30);
-        assert_eq!(watermark(&leading, 35), 35, "it never goes back");
+        assert_eq!(watermark(&leading, 35), 35, "the high watermark never falls");
         assert!(!leading.fetched(
             Fetched { replica_id: 7, broker_epoch: 1, offset: 0, log_start_offset: 0 },
             50,
@@ -363,7 +369,8 @@ mod tests {
         assert_eq!(leading.high_watermark(5, 50, LIMITS, 2000, |_, _| false), 5);
         let one = Limits { isr_min: 1, ..LIMITS };
         assert_eq!(leading.high_watermark(5, 50, one, 2000, |_, _| false), 50);
-        // One that is about to join counts before it has: else it would join and lack something.
+        // A follower that is about to join already counts; otherwise it could join without all committed
+        // records.
         fetch(&mut leading, 2, 20, 50, 2000);
         fetch(&mut leading, 2, 50, 60, 2100);
         assert_eq!(leading.high_watermark(5, 60, one, 2200, anybody), 50);
@@ -374,17 +381,17 @@ mod tests {
     fn a_follower_joins_when_it_has_the_leaders_epoch_and_the_high_watermark() {
         let mut leading = Leadership::begin(&partition(&[1, 2], 3), 1, 10, 1000);
         fetch(&mut leading, 3, 9, 50, 1500);
-        assert_eq!(leading.expand(3, 5, anybody), None, "it lacks the end of the epoch before");
+        assert_eq!(leading.expand(3, 5, anybody), None, "the follower has not reached the start of the epoch");
         fetch(&mut leading, 3, 20, 50, 1500);
         assert_eq!(leading.expand(3, 21, anybody), None);
-        assert_eq!(leading.expand(3, 20, |_, epoch| epoch != 73), None, "the broker has started again since");
+        assert_eq!(leading.expand(3, 20, |_, epoch| epoch != 73), None, "the broker has restarted since its fetch");
         let proposal = leading.expand(3, 20, anybody).unwrap();
         assert_eq!(proposal.isr, [(1, -1), (2, -1), (3, 73)]);
         assert_eq!((proposal.leader_epoch, proposal.partition_epoch), (4, 3));
-        assert_eq!(leading.expand(3, 20, anybody), None, "one at a time");
+        assert_eq!(leading.expand(3, 20, anybody), None, "only one proposal may be in flight");
         leading.conclude(&proposal, Verdict::Taken { isr: vec![1, 2, 3], partition_epoch: 4 });
         leading.follow(&partition(&[1, 2], 3), 1600);
-        assert_eq!(leading.isr(), [1, 2, 3], "older news change nothing");
+        assert_eq!(leading.isr(), [1, 2, 3], "older metadata is ignored");
     }
 
     #[test]
@@ -395,12 +402,12 @@ mod tests {
         fetch(&mut leading, 3, 20, 50, 1500);
         let first = leading.expand(3, 20, anybody).unwrap();
         leading.conclude(&first, Verdict::of_error(ErrorCode::INVALID_UPDATE_VERSION).unwrap());
-        assert_eq!(watermark(&leading), 20, "that is also said to a request that was taken, and sent again");
+        assert_eq!(watermark(&leading), 20, "a retry of a committed proposal also gets this error");
         leading.follow(&partition(&[1, 2], 4), 1600);
         assert_eq!(watermark(&leading), 50);
         leading.expand(3, 20, anybody).unwrap();
         leading.conclude(&first, Verdict::Refused);
-        assert_eq!(watermark(&leading), 20, "a late answer says nothing of the next proposal");
+        assert_eq!(watermark(&leading), 20, "a late response does not affect the next proposal");
     }
 
     #[test]
@@ -429,23 +436,23 @@ mod tests {
     #[test]
     fn who_is_behind_for_too_long_leaves() {
         let mut leading = Leadership::begin(&partition(&[1, 2, 3], 0), 1, 10, 1000);
-        assert_eq!(leading.shrink(50, LIMITS, 31_000), None, "everybody has time to be heard of");
+        assert_eq!(leading.shrink(50, LIMITS, 31_000), None, "every follower starts with the full lag allowance");
         fetch(&mut leading, 2, 50, 50, 20_000);
         fetch(&mut leading, 3, 20, 50, 20_000);
-        // It has what there was 10 s ago.
+        // The follower has reached the leader's end offset of 10 s ago.
         fetch(&mut leading, 2, 50, 90, 30_000);
         let shrunk = leading.shrink(90, LIMITS, 31_001).unwrap();
         assert_eq!(shrunk.isr, [(1, -1), (2, 72)]);
         assert_eq!(
             leading.high_watermark(0, 90, LIMITS, 31_001, |_, _| false),
             20,
-            "it may still be in the set"
+            "the follower may still be in the ISR"
         );
         leading.conclude(&shrunk, Verdict::Refused);
         assert!(leading.shrink(90, LIMITS, 31_001).is_some());
         leading.conclude(&shrunk, Verdict::Taken { isr: vec![1, 2], partition_epoch: 1 });
         assert_eq!(leading.high_watermark(20, 90, LIMITS, 31_001, |_, _| false), 50);
-        // An idle partition never loses one that has it all.
+        // A fully caught-up follower of an idle partition never leaves the ISR.
         fetch(&mut leading, 2, 90, 90, 32_000);
         assert_eq!(leading.shrink(90, LIMITS, 900_000), None);
     }

@@ -1,7 +1,8 @@
-//! One setting as Kafka defines it: its type, its default, what it accepts, and how values are read and written.
+//! The definition of a setting, as in Kafka's ConfigDef: its type, default and validator, and how values are
+//! parsed and formatted.
 //!
-//! Messages are Kafka's, because clients show them to people. What a setting means for this broker is said elsewhere:
-//! [`crate::topic_settings`] and the broker's own table.
+//! Error messages are Kafka's, because clients show them to users. The settings themselves are listed in
+//! [`crate::topic_settings`] and in the broker's settings table.
 
 use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,13 +21,14 @@ pub struct Setting {
     pub doc: &'static str,
 }
 
-/// Whether a setting does what its name promises in this broker.
+/// How far Millstream supports a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     Honoured,
-    /// Read, checked and shown, for those who bring their configuration along; has no effect, and why that is fine.
+    /// Parsed, validated and described so that existing configurations work, but without effect. The text
+    /// explains why that is safe.
     Accepted(&'static str),
-    /// Known, and not built yet. A broker refuses to start with anything but the default.
+    /// Known but not implemented yet. The broker refuses to start with any value but the default.
     NotYet,
 }
 
@@ -43,7 +45,7 @@ pub enum Kind {
     Password,
 }
 
-/// What holds when nobody says anything.
+/// The value of a setting that is not set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Default {
     Text(&'static str),
@@ -59,18 +61,18 @@ pub enum Valid {
     Any,
     AtLeast(i64),
     Between(i64, i64),
-    /// A double from 0 to this.
+    /// A double from 0 up to this value.
     UpTo(f64),
-    /// 1 to 9, or -1 for the codec's own choice.
+    /// 1 to 9, or -1 for the codec's default.
     GzipLevel,
     OneOf(&'static [&'static str]),
     OneOfAnyCase(&'static [&'static str]),
     NonEmptyString,
-    /// Elements are free, but neither empty nor given twice.
+    /// Any elements, as long as none is empty or repeated.
     Elements {
         may_be_empty: bool,
     },
-    /// Elements are free, but not empty. What is given twice counts once.
+    /// Any non-empty elements. Duplicates are dropped.
     RepeatedElements,
     ElementsOneOf {
         of: &'static [&'static str],
@@ -92,7 +94,7 @@ pub enum Importance {
     Low,
 }
 
-/// A value read from text. Its `Display` is the form in which Kafka answers it.
+/// A parsed value. Its `Display` is the form in which Kafka reports it.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     Boolean(bool),
@@ -102,17 +104,17 @@ pub enum Value {
     List(Vec<String>),
 }
 
-/// Why a text is not a value of a setting, in Kafka's words.
+/// Kafka's error message for an invalid value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invalid(pub String);
 
 impl Setting {
-    /// Reads and checks one value.
+    /// Parses and validates one value.
     pub fn parse(&self, text: &str) -> Result<Value, Invalid> {
         let value = self.kind.read(text).map_err(|reason| self.invalid(text, reason))?;
         self.check(&value)?;
         Ok(match (value, self.valid) {
-            // Kafka: what was said twice counts once.
+            // Kafka: duplicates are dropped.
             (Value::List(list), Valid::RepeatedElements | Valid::ElementsOneOf { may_repeat: true, .. }) => {
                 Value::List(without_repetition(list))
             }
@@ -124,7 +126,7 @@ impl Setting {
     pub fn default_value(&self) -> Option<Value> {
         match self.default {
             Default::Text(text) => {
-                Some(self.kind.read(text).expect("defaults in the tables are of their type"))
+                Some(self.kind.read(text).expect("every default in the tables has its setting's type"))
             }
             Default::Null | Default::Required => None,
         }
@@ -221,7 +223,7 @@ impl Setting {
     fn check_throttled(&self, list: &[String]) -> Result<(), Invalid> {
         let digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
         let is_pair = |one: &String| one.split_once(':').is_some_and(|(p, b)| digits(p) && digits(b));
-        // Kafka: nothing between two commas does no harm.
+        // Kafka: empty elements are allowed.
         if list.iter().all(|one| one.is_empty() || is_pair(one)) || list.concat() == "*" {
             return Ok(());
         }
@@ -246,7 +248,8 @@ pub fn has_reference(text: &str) -> bool {
     })
 }
 
-/// Reads `10.0.0.1:5, ::1:7`. None if it makes no sense; names of hosts make none, for nobody asks for their addresses here.
+/// Parses `10.0.0.1:5, ::1:7`. Returns `None` for invalid input, including host names, which are not
+/// resolved.
 pub fn address_limits(text: &str) -> Option<BTreeMap<IpAddr, usize>> {
     let pair = |one: &str| {
         let (address, limit) = one.trim().rsplit_once(':')?;
@@ -273,7 +276,8 @@ fn is_duration(text: &str) -> bool {
     after(days, 'D').is_empty() && time_is_fine
 }
 
-/// What follows a number with that unit; all of it if none is there. Seconds may have a fraction.
+/// Returns the text after a leading number with this unit, or all of it if there is none. Seconds may have a
+/// fraction.
 fn after(text: &str, unit: char) -> &str {
     let Some((number, rest)) = text.split_once([unit, unit.to_ascii_lowercase()]) else { return text };
     let digits = |text: &str| text.bytes().all(|b| b.is_ascii_digit());
@@ -291,7 +295,7 @@ fn without_repetition(mut list: Vec<String>) -> Vec<String> {
 }
 
 impl Kind {
-    /// The number that DescribeConfigs answers.
+    /// The type's code in DescribeConfigs.
     pub const fn code(self) -> i8 {
         match self {
             Self::Boolean => 1,
@@ -320,7 +324,7 @@ impl Kind {
         }
     }
 
-    /// Values of these are never answered.
+    /// Whether values of this type are hidden from clients.
     pub const fn is_sensitive(self) -> bool {
         matches!(self, Self::Password)
     }
@@ -406,8 +410,8 @@ impl fmt::Display for Invalid {
 
 impl std::error::Error for Invalid {}
 
-// Kafka: Java's grammar, which allows a type letter at the end and spells the odd ones its own way. Java's hexadecimal
-// form is not read.
+// Kafka: Java's grammar, with an optional type suffix and its spelling of `NaN` and `Infinity`. Java's
+// hexadecimal form is not supported.
 fn read_double(text: &str) -> Option<f64> {
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     if matches!(unsigned, "NaN" | "Infinity") {
@@ -418,8 +422,8 @@ fn read_double(text: &str) -> Option<f64> {
     if digits.bytes().all(is_decimal) { digits.parse().ok() } else { None }
 }
 
-// Kafka: doubles are shown as Java shows them: plain between 0.001 and 10,000,000, else with an exponent, and always
-// with a digit after the point.
+// Kafka: doubles are shown as Java shows them: plain between 0.001 and 10,000,000, else with an exponent, and
+// always with a digit after the point.
 fn double_text(value: f64) -> String {
     let with_point = |text: String| if text.contains('.') { text } else { format!("{text}.0") };
     if value.is_nan() {

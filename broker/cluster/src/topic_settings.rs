@@ -1,6 +1,6 @@
-//! Every setting a topic can have, in the order in which Kafka checks them.
+//! Every topic config, in the order in which Kafka validates them.
 //!
-//! A topic that does not set one takes it from its broker, under another name and perhaps in another unit.
+//! A topic inherits unset configs from its broker, where they have another name and possibly another unit.
 
 use crate::setting::Default::{Null, Text};
 use crate::setting::Importance::Medium;
@@ -11,32 +11,32 @@ use crate::setting::Valid::{
 };
 use crate::setting::{Default, Setting, Valid};
 
-/// A topic's setting and where its value comes from when the topic says nothing.
+/// A topic config and the broker settings that it defaults to.
 #[derive(Clone, Copy, Debug)]
 pub struct TopicSetting {
     pub setting: Setting,
-    /// Kafka: shown only where it is set.
+    /// Kafka: an internal config is described only if it is set.
     pub is_internal: bool,
-    /// The broker's settings to look at, in order.
+    /// The broker settings to fall back to, in order of precedence.
     pub synonyms: &'static [Synonym],
 }
 
-/// A broker's setting that stands behind a topic's.
+/// A broker setting that provides the default of a topic config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Synonym {
     pub name: &'static str,
-    /// The broker's unit in the topic's.
+    /// The factor that converts the broker's unit to the topic's.
     pub factor: i64,
     pub default: Option<&'static str>,
 }
 
-/// The setting of that name.
+/// Finds a topic config by name.
 pub fn find(name: &str) -> Option<&'static TopicSetting> {
     TOPIC_SETTINGS.iter().find(|topic| topic.setting.name == name)
 }
 
-/// The setting by which a running broker, or all of them, can be given another default for topics: one that acts at once,
-/// under the broker's name for it.
+/// Finds the dynamic broker setting of this name that changes the default of a topic config. Only configs
+/// that take effect are found.
 pub fn changeable_default(name: &str) -> Option<Setting> {
     let of_that_name =
         |topic: &TopicSetting| topic.synonyms.iter().any(|one| one.name == name && one.factor == 1);
@@ -79,37 +79,39 @@ const CLEANUP: Valid = ElementsOneOf { of: &["compact", "delete"], may_be_empty:
 const CODECS: Valid = OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]);
 const TIMESTAMPS: Valid = OneOf(&["CreateTime", "LogAppendTime"]);
 
-const ZERO_FILLED: Standing = Accepted("segments are always reserved ahead; appends never extend a file");
-const FLUSHED: Standing = Accepted("the broker's `durability` decides, for every write");
+const ZERO_FILLED: Standing = Accepted("segments are always preallocated; appends never extend a file");
+const FLUSHED: Standing = Accepted("the broker's `durability` setting applies to every write");
 
-/// Sorted by when Kafka checks them: of several bad values in a request, the first here is the one reported.
+/// In Kafka's validation order, so that the first of several invalid values is the one reported.
 #[rustfmt::skip]
 pub const TOPIC_SETTINGS: &[TopicSetting] = &[
     topic("segment.bytes", Int, Text("1073741824"), AtLeast(1_048_576), Honoured, &[same("log.segment.bytes", "1073741824")],
-        "Size at which a segment file is closed and the next one begun."),
+        "The size at which a segment is rolled."),
     topic("segment.ms", Long, Text("604800000"), AtLeast(1), Honoured, &[unset("log.roll.ms", 1), in_hours("log.roll.hours", "168")],
-        "Age at which a segment is closed even if it is not full, so that retention and compaction can get at it."),
+        "The age at which a segment is rolled even if it is not full, so that retention and compaction \
+         can process it."),
     topic("segment.jitter.ms", Long, Text("0"), AtLeast(0), Honoured, &[unset("log.roll.jitter.ms", 1), in_hours("log.roll.jitter.hours", "0")],
-        "Up to how much earlier than segment.ms a segment may be closed, at random, so that not all close at once."),
+        "The maximum random time subtracted from segment.ms, so that segments do not all roll at once."),
     topic("segment.index.bytes", Int, Text("10485760"), AtLeast(4), Honoured, &[same("log.index.size.max.bytes", "10485760")],
-        "Largest size of a segment's offset index; a full index closes the segment."),
+        "The maximum size of a segment's offset index. A full index rolls the segment."),
     topic("flush.messages", Long, Text(FOREVER), AtLeast(1), FLUSHED, &[same("log.flush.interval.messages", FOREVER)],
-        "After how many records a flush is forced."),
+        "The number of records after which an fsync is forced."),
     topic("flush.ms", Long, Text(FOREVER), AtLeast(0), FLUSHED, &[unset("log.flush.interval.ms", 1), same("log.flush.scheduler.interval.ms", FOREVER)],
-        "After how long a flush is forced."),
+        "The time after which an fsync is forced."),
     topic("retention.bytes", Long, Text("-1"), Any, Honoured, &[same("log.retention.bytes", "-1")],
         "How much of a partition is kept before its oldest segments are deleted; -1 keeps all."),
     topic("retention.ms", Long, Text("604800000"), AtLeast(-1), Honoured,
         &[unset("log.retention.ms", 1), unset("log.retention.minutes", MINUTE_MS), in_hours("log.retention.hours", "168")],
-        "How long a segment is kept after its newest record; -1 keeps it for ever."),
+        "How long a segment is kept after its newest record; -1 keeps it forever."),
     topic("max.message.bytes", Int, Text("1048588"), AtLeast(0), Honoured, &[same("message.max.bytes", "1048588")],
-        "Largest record batch accepted, as it is sent, so after compression."),
+        "The largest record batch accepted, measured after compression."),
     topic("max.decompressed.message.bytes", Int, Text("2147483639"), Between(1, 2_147_483_639), Honoured, &[same("max.decompressed.message.bytes", "2147483639")],
-        "Longest record accepted in a compressed batch, once it is unpacked."),
+        "The largest record accepted in a compressed batch, measured after decompression."),
     topic("index.interval.bytes", Int, Text("4096"), AtLeast(0), Honoured, &[same("log.index.interval.bytes", "4096")],
         "Bytes of log between two entries of the offset index."),
     topic("delete.retention.ms", Long, Text("86400000"), AtLeast(0), Honoured, &[same("log.cleaner.delete.retention.ms", "86400000")],
-        "How long a compacted topic keeps a tombstone, which is how long a reader may take from the start to the end."),
+        "How long a compacted topic keeps a tombstone. This bounds the time in which a consumer must \
+         read the entire log."),
     topic("min.compaction.lag.ms", Long, Text("0"), AtLeast(0), Honoured, &[same("log.cleaner.min.compaction.lag.ms", "0")],
         "How long a record stays untouched by compaction."),
     topic("max.compaction.lag.ms", Long, Text(FOREVER), AtLeast(1), Honoured, &[same("log.cleaner.max.compaction.lag.ms", FOREVER)],
@@ -117,23 +119,23 @@ pub const TOPIC_SETTINGS: &[TopicSetting] = &[
     topic("file.delete.delay.ms", Long, Text("60000"), AtLeast(0), Honoured, &[same("log.segment.delete.delay.ms", "60000")],
         "How long the files of a deleted segment stay on disk under another name."),
     topic("min.cleanable.dirty.ratio", Double, Text("0.5"), UpTo(1.0), Honoured, &[same("log.cleaner.min.cleanable.ratio", "0.5")],
-        "Share of a log that must be uncompacted before compaction is worth its cost."),
+        "The fraction of a log that must be uncompacted before it is compacted."),
     topic("cleanup.policy", List, Text("delete"), CLEANUP, Honoured, &[same("log.cleanup.policy", "delete")],
         "What happens to old records: delete them by age and size, compact them by key, both, or (empty) nothing."),
-    topic("unclean.leader.election.enable", Boolean, Text("false"), Any, Accepted("the controller goes by it: where this node is alone its replica cannot be out of sync"), &[same("unclean.leader.election.enable", "false")],
+    topic("unclean.leader.election.enable", Boolean, Text("false"), Any, Accepted("only the controller uses it, and a single node's replica cannot be out of sync"), &[same("unclean.leader.election.enable", "false")],
         "Whether a replica that lacks acknowledged records may lead when no other is left."),
     topic("min.insync.replicas", Int, Text("1"), AtLeast(1), Honoured, &[same("min.insync.replicas", "1")],
-        "How many replicas must hold a batch before acks=all is answered; capped by the replica count."),
+        "How many replicas must have a batch before acks=all is acknowledged; capped by the replica count."),
     topic("compression.type", String, Text("producer"), CODECS, Honoured, &[same("compression.type", "producer")],
         "Codec in which batches are stored; `producer` keeps what the producer chose."),
     topic("compression.gzip.level", Int, Text("-1"), GzipLevel, Honoured, &[same("compression.gzip.level", "-1")],
-        "Effort of gzip where the broker compresses."),
+        "The gzip level used when the broker compresses."),
     topic("compression.lz4.level", Int, Text("9"), Between(1, 17), Honoured, &[same("compression.lz4.level", "9")],
-        "Effort of lz4 where the broker compresses."),
+        "The lz4 level used when the broker compresses."),
     topic("compression.zstd.level", Int, Text("3"), Between(-131_072, 22), Honoured, &[same("compression.zstd.level", "3")],
-        "Effort of zstd where the broker compresses."),
+        "The zstd level used when the broker compresses."),
     topic("preallocate", Boolean, Text("false"), Any, ZERO_FILLED, &[same("log.preallocate", "false")],
-        "Whether a new segment's file is reserved in full at once."),
+        "Whether a new segment's file is preallocated in full."),
     topic("message.timestamp.type", String, Text("CreateTime"), TIMESTAMPS, Honoured, &[same("log.message.timestamp.type", "CreateTime")],
         "Whether a record keeps its producer's timestamp or gets the time at which it was appended."),
     topic("message.timestamp.before.max.ms", Long, Text(FOREVER), AtLeast(0), Honoured, &[same("log.message.timestamp.before.max.ms", FOREVER)],
@@ -141,9 +143,9 @@ pub const TOPIC_SETTINGS: &[TopicSetting] = &[
     topic("message.timestamp.after.max.ms", Long, Text("3600000"), AtLeast(0), Honoured, &[same("log.message.timestamp.after.max.ms", "3600000")],
         "How far ahead of the broker's clock a producer's timestamp may be."),
     topic("leader.replication.throttled.replicas", List, Text(""), ThrottledReplicas, Honoured, &[],
-        "Replicas whose leader sends no faster than its throttle, as partition:broker pairs, or * for all."),
+        "Replicas to throttle on the leader side, as partition:broker pairs, or * for all."),
     topic("follower.replication.throttled.replicas", List, Text(""), ThrottledReplicas, Honoured, &[],
-        "Replicas that fetch no faster than their throttle, as partition:broker pairs, or * for all."),
+        "Replicas to throttle on the follower side, as partition:broker pairs, or * for all."),
     topic("remote.storage.enable", Boolean, Text("false"), Any, NotYet, &[],
         "Whether closed segments move to an object store."),
     topic("local.retention.ms", Long, Text("-2"), AtLeast(-2), NotYet, &[same("log.local.retention.ms", "-2")],
@@ -159,11 +161,11 @@ pub const TOPIC_SETTINGS: &[TopicSetting] = &[
     topic("remote.copy.lag.bytes", Long, Text("-1"), AtLeast(-1), NotYet, &[same("log.remote.copy.lag.bytes", "-1")],
         "How much of a partition stays on local disk alone before it is copied to the object store; -1 leaves it to the time."),
     topic("errors.deadletterqueue.group.enable", Boolean, Text("false"), Any, NotYet, &[],
-        "Whether share groups may put here what their members could not process."),
+        "Whether share groups may use this topic as a dead-letter topic."),
     INTERNAL_SEGMENT_BYTES,
 ];
 
-/// Kafka: lets tests have small segments.
+/// Kafka: allows small segments in tests.
 const INTERNAL_SEGMENT_BYTES: TopicSetting = TopicSetting {
     setting: Setting {
         name: "internal.segment.bytes",

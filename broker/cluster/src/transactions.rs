@@ -1,11 +1,11 @@
-//! The transactional ids whose records are in one partition of `__transaction_state`, as a machine.
+//! The transaction coordinator's state machine for one partition of `__transaction_state`.
 //!
-//! A transaction is decided by one record: from then on it is committed, or aborted, whatever happens. Markers in its partitions
-//! tell everybody else, and when all of them are written a second record says so. Whoever asks meanwhile for the next transaction
-//! waits, and does not have to ask again.
+//! One record decides a transaction: from then on it is committed or aborted, whatever happens. Markers then
+//! announce the outcome in its partitions, and a second record states that all are written. A request for the
+//! next transaction that arrives in between is parked, so the client need not retry.
 //!
-//! A record says all there is to say of an id. So what is decided holds at once, and taking in the record once more, as whoever
-//! runs the machine does, changes nothing.
+//! Each record holds the full state of a transactional id. A decision therefore takes effect at once, and
+//! applying its record afterwards, as the driver does, changes nothing.
 
 mod add_partitions;
 mod command;
@@ -40,7 +40,7 @@ use transaction::partition_bytes;
 pub use transaction::{ClientVersion, Partitions, Transaction, TransactionState};
 use waiting::Waiting;
 
-/// What a broker says of transactions.
+/// The transaction coordinator's settings.
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionSettings {
     /// transaction.max.timeout.ms
@@ -53,7 +53,7 @@ pub struct TransactionSettings {
     pub expiry_interval_ms: i32,
 }
 
-/// A transactional id, shared by all that mention it.
+/// A reference-counted transactional id.
 type Name = Rc<str>;
 
 /// The transactional ids of one partition.
@@ -61,7 +61,7 @@ type Name = Rc<str>;
 pub struct Transactions {
     settings: Arc<TransactionSettings>,
     ids: BTreeMap<Name, Transaction>,
-    /// Epochs that producers had before they asked for the next: a retry gets the same answer.
+    /// Each producer's epoch before its last bump, so that a retry gets the same response.
     last_epochs: BTreeMap<Name, i16>,
     marking: Marking,
     waiting: Waiting,
@@ -71,38 +71,38 @@ pub struct Transactions {
     unreplicated: Barriers,
 }
 
-/// What there is.
+/// Gauges and counters for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub ids: usize,
-    /// Transactions under way.
+    /// Transactions in progress.
     pub open: usize,
-    /// Decided ones whose markers are being written.
+    /// Decided transactions whose markers are being written.
     pub ending: usize,
     pub tally: Tally,
 }
 
-/// What happened since the machine was made.
+/// Event counts since the state machine was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     pub committed: u64,
     pub aborted: u64,
-    /// Of the aborted ones, those that took too long.
+    /// The aborted transactions that timed out.
     pub timed_out: u64,
 }
 
-/// One decision as it is put together.
+/// The records and replies of the decision in progress.
 struct Draft {
     now: Moment,
-    /// In which records are written: what older versions of Kafka can read, where the cluster still has to.
+    /// The record version to write: 0 while the cluster must stay readable by older Kafka versions.
     record_version: i16,
     records: Vec<TransactionRecord>,
-    /// Of the texts and partitions in them.
+    /// The size of the ids and partitions in `records`.
     bytes: usize,
     answers: Vec<Answer>,
 }
 
-/// Records of one decision are one batch. What has time waits for the next when so much is in it.
+/// A decision's records form one batch. Beyond this size, work that can wait is left for the next decision.
 const DRAFT_BYTES_MAX: usize = 16 << 20;
 
 impl Draft {
@@ -156,8 +156,8 @@ impl Machine for Transactions {
     fn apply(&mut self, record: &TransactionRecord) {
         let Some(value) = &record.value else { return self.forget(&record.id) };
         let mut next = Transaction::from(value);
-        // Earlier versions recorded how the partitions were added, so a decision could claim an epoch that it had not
-        // raised. Partitions refuse such markers.
+        // Earlier Millstream versions recorded the client version of AddPartitions, so a decision could claim
+        // an epoch bump that never happened. Partitions reject such markers.
         let is_same_epoch =
             |it: &Transaction| it.state == TransactionState::Ongoing && it.epoch == next.epoch;
         if next.is_decided() && self.ids.get(&*record.id).is_some_and(is_same_epoch) {
@@ -166,7 +166,7 @@ impl Machine for Transactions {
         self.ids.insert(Name::from(&*record.id), next);
     }
 
-    /// Nobody writes such records in a transaction.
+    /// This log has no transactional records.
     fn apply_pending(&mut self, record: &TransactionRecord, _producer_id: i64) {
         self.apply(record);
     }
@@ -188,7 +188,7 @@ impl Machine for Transactions {
             Command::VerifyPartitions(_, AddPartitions { id, .. }) | Command::Describe(_, id) => {
                 Some(self.unreplicated.of(id))
             }
-            // One id that waits for replicas must not hide all the others.
+            // One id that is waiting for replication must not block the listing of all others.
             Command::List(..) => Some(0),
             command => command.id().map(|id| self.unreplicated.of(id)),
         }
@@ -264,16 +264,17 @@ impl Transactions {
         };
         match reply {
             Some(reply) => draft.answer(ticket, reply),
-            // A waiting request occupies a connection between brokers, which healthy transactions need, too.
+            // A parked request occupies an inter-broker connection that healthy transactions need, too.
             None if self.is_stalled(&command, draft) => {
                 command.refuse(ErrorCode::CONCURRENT_TRANSACTIONS, draft)
             }
-            // The markers of the last transaction are on their way.
+            // The previous transaction's markers are still being written.
             None => self.waiting.add(command, draft.now.uptime),
         }
     }
 
-    /// Whether the markers that a command would wait for have already taken longer than it would wait.
+    /// Whether the markers that a command would wait for have already been pending for longer than the wait
+    /// timeout.
     fn is_stalled(&self, command: &Command, draft: &Draft) -> bool {
         let transaction = command.id().and_then(|id| self.ids.get(id));
         transaction.is_some_and(|it| draft.now.wall.0.saturating_sub(it.updated_ms) >= waiting::PATIENCE_MS)
@@ -286,7 +287,7 @@ impl Transactions {
         self.sweep(draft);
     }
 
-    /// An id is like this from now on.
+    /// Sets an id's new state and appends its record.
     fn write(&mut self, id: &Name, transaction: Transaction, draft: &mut Draft) {
         let transaction = Transaction { updated_ms: draft.now.wall.0, ..transaction };
         draft.bytes += id.len() + partition_bytes(&transaction.partitions);

@@ -1,4 +1,4 @@
-//! What must hold of groups whatever they are asked, and of a log that Apache Kafka wrote.
+//! Property and limit tests for the group coordinator, and tests against a log that Apache Kafka wrote.
 
 // Outside #[test] functions clippy does not see that these are tests.
 #![allow(clippy::unwrap_used)]
@@ -20,7 +20,7 @@ mod groups_under_test;
 #[path = "scripts/random.rs"]
 mod random;
 
-/// A command that may make sense.
+/// A random command that may or may not be valid.
 fn random_command(random: &mut Random) -> String {
     let group = random.pick(&["g", "g", "h", "i"]);
     let who = random.pick(&["a", "b", "c"]);
@@ -52,8 +52,8 @@ fn random_command(random: &mut Random) -> String {
     }
 }
 
-/// What the log holds of each group, as far as can be told from outside: offsets always, members while it does not
-/// rebalance. A group that nothing was ever written of is in no log.
+/// The logged state of each group, as far as it is visible from outside: offsets always, members unless the
+/// group is rebalancing. Groups that never wrote a record are omitted.
 fn held(groups: &mut Groups, image: &Image, now: Moment) -> BTreeMap<String, (String, String)> {
     let mut ask = |command: fn(Asked<String>) -> Command, group: &str| {
         let asked = Asked {
@@ -83,7 +83,7 @@ fn held(groups: &mut Groups, image: &Image, now: Moment) -> BTreeMap<String, (St
         let request = FetchOffsets { group, require_stable: false };
         Command::OffsetFetch(Asked { ticket, version, client, fresh_id, request })
     };
-    let Reply::ListGroups(listed) = ask(list, "") else { panic!("a list was asked for") };
+    let Reply::ListGroups(listed) = ask(list, "") else { panic!("expected a ListGroups reply") };
     let mut held = BTreeMap::new();
     for group in listed {
         let offsets = format!("{:?}", ask(fetch, &group.group_id));
@@ -118,9 +118,9 @@ fn replay_gives_the_state_that_deciding_did() {
             let ours = held(&mut groups.groups, &groups.image, now);
             let theirs = held(&mut again, &groups.image, now);
             for (group, (offsets, members)) in &ours {
-                // A group that has never settled holds nothing yet.
+                // A group that has never settled has no logged state yet.
                 let Some((replayed_offsets, replayed_members)) = theirs.get(group) else {
-                    assert!(members.is_empty(), "seed {seed} step {step}: {command}: {group} is in no log");
+                    assert!(members.is_empty(), "seed {seed} step {step}: {command}: {group} is missing from the log");
                     continue;
                 };
                 assert_eq!(replayed_offsets, offsets, "seed {seed} step {step}: {command}");
@@ -135,7 +135,7 @@ fn replay_gives_the_state_that_deciding_did() {
             assert_eq!(groups.groups.counts().offsets, again.counts().offsets, "seed {seed} step {step}");
         }
     }
-    assert!(compared > 10_000, "the commands lead to nothing: {compared}");
+    assert!(compared > 10_000, "the commands produced too few comparisons: {compared}");
 }
 
 #[test]
@@ -258,9 +258,9 @@ fn large_group_is_deleted_in_parts_and_whoever_asks_meanwhile_waits() {
     large_group(&mut groups, COUNT);
     let first = groups.ask("a delete g");
     assert!(first.len() > 5_000 && first.len() < 50_000, "{}", first.len());
-    assert!(first.iter().all(|line| line.starts_with("+ ")), "not answered before all are gone");
+    assert!(first.iter().all(|line| line.starts_with("+ ")), "no response before all offsets are deleted");
     assert_eq!(groups.groups.counts().offsets, COUNT - first.len());
-    // Whatever is about it waits; others do not.
+    // Commands for this group wait; those for other groups do not.
     assert_eq!(groups.ask("b commit g t-0=5"), [""; 0]);
     assert_eq!(groups.ask("c delete g"), [""; 0]);
     assert_eq!(groups.ask("d fetch g t-0"), [""; 0]);
@@ -271,7 +271,7 @@ fn large_group_is_deleted_in_parts_and_whoever_asks_meanwhile_waits() {
     };
     let end = at("a deleted: NONE");
     assert_eq!(first.len() + after[..end].iter().filter(|line| line.starts_with("+ ")).count(), COUNT + 1);
-    assert!(end < at("b commit") && at("b commit") < at("c deleted: NONE"), "in the order asked");
+    assert!(end < at("b commit") && at("b commit") < at("c deleted: NONE"), "replies come in request order");
     assert!(at("c deleted: NONE") < at("d fetched: NONE [t-0 = -1]"));
     assert_eq!(groups.groups.counts().offsets, 1);
     assert_eq!(told(&mut groups, "a delete g"), "a deleted: GROUP_ID_NOT_FOUND");
@@ -286,7 +286,7 @@ fn crash_in_the_middle_of_a_deletion_leaves_a_smaller_group() {
     groups.command("restart");
     let left = groups.groups.counts();
     assert_eq!((left.groups.len(), left.offsets), (1, COUNT - first));
-    // Those that are left are whole, and the deletion can be asked for again.
+    // The remaining offsets are intact, and the deletion can be retried.
     assert!(told(&mut groups, "b fetch g t-0").contains("t-0 = 1"));
     groups.ask("b delete g");
     assert!(groups.command("+0").contains(&"b deleted: NONE".to_owned()));
@@ -311,7 +311,7 @@ fn a_group_keeps_no_more_than_its_log_can() {
     );
     groups.command("+6");
     groups.command("b sync g as=b-1 gen=1");
-    // Its leader assigns more than can be written: all begin anew.
+    // The leader's assignment is too large to write, so the group rebalances again.
     let assigned = format!("a sync g as=a-1 gen=1 a-1:{large} b-1:{large} c-1:{large}");
     let expected = "b not synced: UNKNOWN_SERVER_ERROR\na not synced: UNKNOWN_SERVER_ERROR";
     let mut told_all: Vec<String> = groups.command(&assigned);
@@ -350,7 +350,7 @@ fn much_is_cleaned_up_a_little_at_a_time() {
         }
         let happened = groups.command("+200");
         assert!(happened.iter().any(|line| line == "+ group g gone"));
-        // A time, and what happened then.
+        // The output is a time, followed by the records written at that time.
         let turns = happened.split(|line| !line.starts_with('+')).map(<[String]>::len);
         assert!(turns.max().unwrap() <= 2_001);
         assert_eq!(told(&mut groups, "x list"), "");

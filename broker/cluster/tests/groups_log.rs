@@ -1,4 +1,4 @@
-//! Groups that Apache Kafka left in its log are groups here.
+//! Groups in a log that Apache Kafka wrote are loaded correctly.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::collections::BTreeMap;
@@ -43,7 +43,7 @@ fn a_log_of_kafkas_can_be_read_to_any_place() {
         }
         groups.loaded(&image, Moment { wall: Timestamp(0), uptime: Uptime(0) });
         if end == records.len() {
-            // As Kafka lists them: the others have ended.
+            // As Kafka lists them. The other groups were deleted.
             let counts = groups.counts();
             let left: Vec<_> = counts.groups.into_iter().collect();
             assert_eq!(left, [(("consumer", "Empty"), 1)]);

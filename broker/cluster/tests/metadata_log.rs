@@ -145,7 +145,8 @@ fn contradictions_are_refused_with_their_offset() {
         let (_, bytes) = bytes.iter().find(|(offset, _)| *offset == at).unwrap();
         MetadataRecord::from_bytes(bytes).unwrap()
     };
-    // A topic twice, a partition of no topic, an unfenced stranger, producer ids that go back.
+    // A duplicate topic, a partition of an unknown topic, an unknown broker unfenced, and producer ids that
+    // go back.
     let full = image_up_to(172);
     for (mut image, at) in [(full.clone(), 76), (Image::new("c"), 83), (Image::new("c"), 194), (full, 57)] {
         let before = image.clone();
@@ -164,7 +165,7 @@ fn foreign_bytes_are_refused() {
     for len in 0..4 {
         assert!(MetadataRecord::from_bytes(&[1, 20, 0, 0][..len]).is_err());
     }
-    // Whatever is cut or changed, it is an error or another record, never a panic.
+    // Truncated or altered input yields an error or another record, never a panic.
     for (_, bytes) in log() {
         for at in 0..bytes.len() {
             let _ = MetadataRecord::from_bytes(&bytes[..at]);

@@ -1,4 +1,4 @@
-//! What must hold whatever is asked.
+//! Property tests for the controller.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ mod cluster_under_test;
 #[path = "scripts/random.rs"]
 mod random;
 
-/// A command that may make sense.
+/// A random command that may or may not be valid.
 fn random_command(random: &mut Random) -> String {
     let names = ["a", "b.c", "b_c", "d", "e", "x/y", ""];
     let name = random.pick(&names);
@@ -107,7 +107,8 @@ fn check_topics(image: &Image, seed: u64) {
             let replicas: BTreeSet<&i32> = partition.replicas.iter().collect();
             assert_eq!(replicas.len(), partition.replicas.len(), "seed {seed}");
             assert!(partition.isr.iter().all(|id| replicas.contains(id)), "seed {seed}");
-            // Without one only where nobody in sync can lead: a broker came back with another data directory.
+            // A partition is leaderless only if no ISR member can lead, because a broker came back with
+            // another data directory.
             let may_lead =
                 |id: &i32| image.brokers[id].is_active() && image.brokers[id].has_replica(partition);
             let is_led = partition.isr.contains(&partition.leader);
@@ -122,7 +123,7 @@ fn check_topics(image: &Image, seed: u64) {
     assert_eq!(image.topics.partition_count(), partitions, "seed {seed}");
 }
 
-/// A Kafka broker stopped cleanly and starts again: the elections are those that Kafka wrote.
+/// After a Kafka broker stops cleanly and restarts, the elections equal those that Kafka wrote.
 #[test]
 fn leaders_come_back_as_in_kafkas_own_log() {
     const UNFENCED: i64 = 194;
@@ -165,13 +166,13 @@ fn one_request_changes_so_many_settings_and_no_more() {
         let mut resources: Vec<Altered> = (0..groups).map(group).collect();
         resources.push(Altered { kind: 99, name: String::new(), changes: Vec::new(), replaces_all: false });
         let decided = cluster.controller.alter_configs(&AlterConfigs { resources, validate_only: true });
-        assert!(decided.records.is_empty(), "only checked");
+        assert!(decided.records.is_empty(), "validate_only writes no records");
         let code = |outcome: &Result<(), Refused>| outcome.as_ref().map_err(|refused| refused.code.0).err();
         let codes: BTreeSet<Option<i16>> = decided.reply.iter().map(code).collect();
         (decided.reply.len(), codes)
     };
     assert_eq!(alter(5_000, "45000"), (5_001, BTreeSet::from([None, Some(42)])));
-    // Those that are refused anyway keep their reason.
+    // A resource that is invalid anyway keeps its own error.
     assert_eq!(alter(5_001, "45000"), (5_002, BTreeSet::from([Some(42), Some(44)])));
     let long = " ".repeat(30_000) + "45000";
     assert_eq!(alter(200, &long), (201, BTreeSet::from([Some(42), Some(44)])));

@@ -1,8 +1,8 @@
-//! Runs every script under `scripts/`: commands on a cluster, and what came of them.
+//! Runs every script under `scripts/`. A script is a list of commands with their expected output.
 //!
-//! A line that starts with `>` is a command; the lines up to the next blank one are the records it led to (`+`) and its
-//! answer. Records are the cluster's history on disk, so a change here is a change there. `UPDATE_SCRIPTS=1` writes what
-//! happened into the scripts; read the difference before you keep it.
+//! A line that starts with `>` is a command. The lines up to the next blank one are the records that it wrote
+//! (`+`) and its response. The records are what is stored on disk, so a change here changes the stored data.
+//! `UPDATE_SCRIPTS=1` writes the actual output into the scripts; review the difference before you keep it.
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,
@@ -28,7 +28,7 @@ fn every_script_says_what_happens() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
     let mut scripts = Vec::new();
     find(&root, &mut scripts);
-    assert!(scripts.len() >= 3, "the scripts are gone");
+    assert!(scripts.len() >= 3, "the scripts are missing");
     let update = std::env::var_os("UPDATE_SCRIPTS").is_some();
     let mut wrong = Vec::new();
     for path in scripts {
@@ -68,7 +68,7 @@ fn find(folder: &Path, into: &mut Vec<PathBuf>) {
     }
 }
 
-/// The script with what really happens in the place of what it expects.
+/// Returns the script with the actual output in place of the expected output.
 fn run(script: &str, mut runs: impl FnMut(&str) -> Vec<String>) -> String {
     let mut out = String::new();
     let mut skipping = false;

@@ -1,5 +1,6 @@
-//! Producers that commit, abort, take too long, die and are replaced, whose requests and answers are lost, come late or twice, on a
-//! broker that is killed at any step: what readers of committed records see of it.
+//! A randomized test of what read_committed consumers see. Producers commit, abort, time out, die and are
+//! replaced; their requests and responses are lost, delayed or duplicated; and the broker is killed at any
+//! step.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ struct World {
     random: Random,
     broker: Broker,
     clients: Vec<Client>,
-    /// On their way somewhere, long after their clients have gone on.
+    /// Delayed requests, delivered long after their clients have moved on.
     late: Vec<Request>,
 }
 
@@ -62,7 +63,7 @@ impl World {
         if let Some((number, request)) = client.waits.take() {
             match self.broker.answers.remove(&number) {
                 Some(outcome) => client.hear(&request, outcome, &mut self.random),
-                // The request was lost, or the answer.
+                // The request or its response was lost.
                 None if self.random.once_in(30) => client.waits = Some((self.broker.ask(&request), request)),
                 None => client.waits = Some((number, request)),
             }
@@ -84,7 +85,7 @@ impl World {
         }
     }
 
-    /// What it asked last may still be on its way.
+    /// Replaces a client, whose last request may still be in flight.
     fn replace_client(&mut self) {
         let client = &mut self.clients[self.random.below(3) as usize];
         if let Some((_, request)) = client.waits.take().filter(|(_, it)| !matches!(it, Request::Introduce(_)))
@@ -94,7 +95,7 @@ impl World {
         client.give_up();
     }
 
-    /// Nobody asks for anything more; what is under way comes to its end.
+    /// Stops all clients and lets everything in progress complete.
     fn settle(&mut self) {
         for client in &mut self.clients {
             client.give_up();
@@ -111,7 +112,7 @@ impl World {
         }
     }
 
-    /// How many transactions were committed.
+    /// Checks the invariants and returns the number of committed transactions.
     fn check(&self) -> usize {
         let mut seen: BTreeMap<(usize, u32), Vec<usize>> = BTreeMap::new();
         for partition in &self.broker.partitions {
@@ -119,7 +120,7 @@ impl World {
             let mut last: BTreeMap<usize, Tag> = BTreeMap::new();
             for tag in committed {
                 let before = last.insert(tag.0, tag);
-                assert!(before.is_none_or(|before| before < tag), "{tag:?} follows {before:?}");
+                assert!(before.is_none_or(|before| before < tag), "{tag:?} is out of order after {before:?}");
                 seen.entry((tag.0, tag.1)).or_default().push(tag.2);
             }
         }
@@ -138,7 +139,7 @@ impl World {
                 count += usize::from(*fate == Fate::Committed);
             }
         }
-        assert!(seen.is_empty(), "nobody wrote {seen:?}");
+        assert!(seen.is_empty(), "no client wrote {seen:?}");
         count
     }
 }
@@ -149,12 +150,12 @@ enum Ending {
     Abort,
     Timeout,
     NewProducer,
-    /// The broker is killed after a decision as earlier versions recorded it, before any marker.
+    /// The broker is killed after a decision recorded as earlier versions did, before any marker is written.
     CommitOfEarlierVersion,
 }
 
 impl World {
-    /// The first client's next request, with nothing in its way.
+    /// Runs a request of the first client to completion, without faults.
     fn exchange(&mut self, request: &Request) {
         let number = self.broker.ask(request);
         for _ in 0..3 {
@@ -168,7 +169,7 @@ impl World {
             (0..PARTITIONS).for_each(|at| self.broker.flush_partition(at));
             self.broker.complete();
         }
-        panic!("{request:?} is not answered");
+        panic!("{request:?} got no response");
     }
 }
 

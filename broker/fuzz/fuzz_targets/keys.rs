@@ -1,4 +1,4 @@
-//! Any bytes as PEM or a certificate.
+//! Fuzzes the PEM and certificate parsers.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes as messages of a login.
+//! Fuzzes the handling of SASL authentication messages.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes as decrypted records of TLS.
+//! Fuzzes the handling of decrypted TLS records.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes as JAAS, properties, a network or rules for names.
+//! Fuzzes the parsers for JAAS, properties, network addresses and principal mapping rules.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes as a signed token and its keys.
+//! Fuzzes the parsers for signed tokens and their keys.
 
 #![no_main]
 

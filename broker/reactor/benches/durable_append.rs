@@ -1,7 +1,9 @@
-//! Durable 4 KiB appends one at a time, through a core's log and through a bare io_uring loop, in turns.
+//! Compares sequential durable 4 KiB appends through a core's log with a bare io_uring loop, in alternating
+//! rounds.
 //!
-//! `cargo bench -p reactor --bench durable_append -- [DIRECTORY [ROUNDS]]`     ends with the median ratio
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "a bench may")]
+//! Run `cargo bench -p reactor --bench durable_append -- [DIRECTORY [ROUNDS]]`. The last line is the median
+//! ratio.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "benchmark code")]
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -44,7 +46,7 @@ fn main() {
     println!("log / raw, appends per second: median {:.2} of {ratios:.2?}", ratios[ratios.len() / 2]);
 }
 
-/// A new log on a core of its own.
+/// Measures appends to a new log on a dedicated core.
 fn through_log(folder: &Path) -> Took {
     let folder = folder.join("durable_append.log");
     let _ = std::fs::remove_dir_all(&folder);
@@ -70,7 +72,7 @@ async fn append_for(time: Duration) -> Took {
     let log = Log::open(disk, dir, LogConfig::default(), None, cache, host().wall_ms()).await.unwrap();
     log.commit_with(commit_log.clone());
     let batch = batch();
-    // The raw loop writes into a file that is there, of blocks that have been written.
+    // Warm up first: the raw loop also writes to an existing file whose blocks have already been written.
     for _ in 0..WARM_APPENDS {
         append(&log, &commit_log, &batch).await;
     }
@@ -98,7 +100,7 @@ async fn append(log: &Rc<Log>, commit_log: &Rc<CommitLog>, batch: &[u8]) {
     }
 }
 
-/// One batch of exactly a block.
+/// Builds a batch of exactly one block.
 fn batch() -> Vec<u8> {
     let of = |bytes: usize| {
         let mut builder = BatchBuilder::new(BatchHeader::default());

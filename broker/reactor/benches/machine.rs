@@ -1,8 +1,8 @@
-//! What a machine costs: durable appends, echoes, messages between cores, memory when idle.
+//! Measures the runtime: durable appends, network echoes, cross-core messages and idle memory.
 //!
-//! `cargo bench -p reactor --bench machine -- [disk|echo|mail|idle]...`
-//! Read the ratios between lines of one run: absolute figures move with the neighbours.
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "a bench may")]
+//! Run `cargo bench -p reactor --bench machine -- [disk|echo|mail|idle]...`. Compare lines of the same run:
+//! absolute figures depend on other load on the host.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "benchmark code")]
 
 use std::cell::{Cell, RefCell};
 use std::fs;
@@ -92,7 +92,7 @@ fn run<F: Future<Output = ()> + 'static>(
     start(plan(kind, cores), main).unwrap().join().unwrap();
 }
 
-/// Durable appends into blocks that have been written before.
+/// Measures durable appends to blocks that have already been written.
 fn disk(kind: Kind, bytes: usize, writers: usize) {
     run(kind, 1, move || async move {
         let disk = host().disks().remove(0);
@@ -135,7 +135,7 @@ fn disk(kind: Kind, bytes: usize, writers: usize) {
     fs::remove_dir_all(folder(kind)).unwrap();
 }
 
-/// There and back between two idle cores.
+/// Measures a message round trip between two idle cores.
 fn mail(kind: Kind) {
     thread_local! { static BACK: Cell<u64> = const { Cell::new(0) }; }
     run(kind, 2, move || async move {
@@ -176,7 +176,8 @@ impl Shape {
     }
 }
 
-/// Every server in turns, since the neighbours of this machine come and go: of each its cheapest round counts.
+/// Runs the servers in alternating rounds, because other load on the host varies, and reports each server's
+/// round with the lowest CPU cost.
 fn echoes(shape: Shape) {
     type Server = (String, Box<dyn Fn(Shape) -> Load>);
     let mut servers: Vec<Server> = vec![("tokio alone".to_owned(), Box::new(echo_on_tokio))];
@@ -227,7 +228,7 @@ fn echo(kind: Kind, shape: Shape) -> Load {
             };
             host().spawn(Class::Append, Box::pin(accepting));
             stop.notified().await;
-            // What a machine still serves when it stops stays open.
+            // Connections that are still being served when the runtime stops would stay open.
             while served.get() < shape.connections {
                 host().sleep(Duration::from_millis(1)).await;
             }
@@ -257,7 +258,7 @@ async fn serve(conn: Rc<dyn reactor::Conn>, shape: Shape) {
     }
 }
 
-/// The same server as one writes it on tokio alone.
+/// The same echo server on plain tokio.
 fn echo_on_tokio(shape: Shape) -> Load {
     let (address, addressed) = mpsc::channel();
     let stop = Arc::new(tokio::sync::Notify::new());
@@ -298,7 +299,7 @@ fn echo_on_tokio(shape: Shape) -> Load {
     result
 }
 
-/// The same on a ring and nothing else.
+/// The same echo server on a bare io_uring.
 fn echo_on_a_bare_ring(shape: Shape, receive: Receive, answer: Answer) -> Load {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -326,7 +327,8 @@ impl Load {
     }
 }
 
-/// Every connection asks again as soon as it is answered. Runs on this thread.
+/// Generates closed-loop load from this thread: each connection sends its next request as soon as it has a
+/// response.
 fn load(address: SocketAddr, shape: Shape, server: &str) -> Load {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     tokio::task::LocalSet::new().block_on(&runtime, async {
@@ -352,7 +354,7 @@ fn load(address: SocketAddr, shape: Shape, server: &str) -> Load {
         };
         let clients: Vec<_> =
             streams.into_iter().map(|stream| tokio::task::spawn_local(ask(stream))).collect();
-        // Not while they all begin at once.
+        // Exclude the initial burst from the measurement.
         tokio::time::sleep(ROUND / 4).await;
         times.borrow_mut().reset();
         let (start, cpu) = (Instant::now(), thread_cpu_us(server));
@@ -367,7 +369,7 @@ fn load(address: SocketAddr, shape: Shape, server: &str) -> Load {
     })
 }
 
-/// Resident memory and CPU of a process that does nothing but have a machine of two cores.
+/// Reports resident memory and CPU time of a process with an idle two-core runtime.
 fn idle_on(kind: &str) {
     let stop = Arc::new(tokio::sync::Notify::new());
     let theirs = stop.clone();
@@ -407,13 +409,13 @@ fn cpu_us() -> u64 {
     time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1000
 }
 
-/// CPU time of a thread of this process, by its name.
+/// Returns the CPU time of this process's thread with the given name.
 fn thread_cpu_us(name: &str) -> u64 {
     let tasks = fs::read_dir("/proc/self/task").unwrap().map(|task| task.unwrap().path());
     let task = tasks
         .into_iter()
         .filter(|task| fs::read_to_string(task.join("comm")).is_ok_and(|comm| comm.trim() == name));
-    // Others may bear the name (a pool's helper): the busiest is meant.
+    // Other threads (pool helpers) may have the same name, so pick the busiest.
     let cpu = task.map(|task| {
         let stat = fs::read_to_string(task.join("schedstat")).unwrap_or_default();
         stat.split(' ').next().and_then(|ns| ns.parse::<u64>().ok()).unwrap_or(0) / 1000
@@ -422,7 +424,7 @@ fn thread_cpu_us(name: &str) -> u64 {
 }
 
 const TIME: Duration = Duration::from_secs(2);
-/// Of echoes.
+/// Duration of one echo round.
 const ROUND: Duration = Duration::from_millis(400);
 const ROUNDS: usize = 10;
 const FILE_BYTES: u64 = 16 << 20;

@@ -1,7 +1,7 @@
-//! What the disk itself gives. The figures of a machine are read as a ratio of these.
+//! Measures the disk's own performance: the baseline against which the runtime's figures are compared.
 //!
 //! `cargo bench -p reactor --bench raw_disk -- [DIRECTORY [SECONDS]]`
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "a bench may")]
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "benchmark code")]
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! A data directory and its files on helper threads: positional writes, direct where the filesystem can, and fdatasync.
+//! `Disk` and `File` on helper threads: positional writes (direct I/O where the filesystem supports it) and
+//! fdatasync.
 
 use std::fs;
 use std::io;
@@ -28,7 +29,7 @@ impl Directory {
         &self.folder
     }
 
-    /// Whether files can bypass the page cache here.
+    /// Whether the filesystem supports `O_DIRECT`.
     pub(crate) fn is_direct(&self) -> bool {
         self.direct
     }
@@ -87,7 +88,7 @@ impl Disk for Directory {
     }
 }
 
-/// A file every operation of which blocks a helper thread.
+/// A file whose operations run as blocking calls on helper threads.
 pub(crate) struct Blocking {
     seat: Rc<Seat>,
     file: Arc<fs::File>,
@@ -139,7 +140,7 @@ impl File for Blocking {
     }
 
     fn len(&self) -> LocalFuture<'_, io::Result<u64>> {
-        // Answered from memory: not worth a helper thread.
+        // `fstat` is served from memory, so it does not need a helper thread.
         let len = self.file.metadata().map(|facts| facts.len());
         Box::pin(std::future::ready(len))
     }

@@ -4,23 +4,23 @@ use bytes::BytesMut;
 
 /// Small copies share a buffer of this size, and each keeps all of it alive.
 const BUFFER_BYTES_MIN: usize = 4 << 10;
-/// Larger copies get memory of their own.
+/// Larger copies get their own allocation.
 const BUFFER_BYTES_MAX: usize = 64 << 10;
-/// A copy keeps at most this many times its size alive, or the smallest buffer.
+/// A copy keeps alive at most this many times its size, or one buffer of the minimum size.
 const SLACK_FACTOR: usize = 4;
 const BUFFERS: usize = 8;
 
-/// Copies bytes into a few buffers, each of which is used again once all copies in it have been dropped.
+/// Copies bytes into a few buffers, each of which is reused once all copies in it have been dropped.
 #[derive(Default)]
 pub struct BytesPool {
-    /// The unused rest of each buffer, and the size of the whole.
+    /// The unused remainder of each buffer, and the buffer's total size.
     buffers: [(BytesMut, usize); BUFFERS],
-    /// Which one is replaced when none is free.
+    /// Index of the buffer to replace when none is free.
     oldest: usize,
 }
 
 impl BytesPool {
-    /// The copy has no spare capacity.
+    /// Copies `bytes` into pooled memory. The result has no spare capacity.
     pub fn copy(&mut self, bytes: &[u8]) -> BytesMut {
         if bytes.is_empty() || bytes.len() > BUFFER_BYTES_MAX {
             return bytes.into();

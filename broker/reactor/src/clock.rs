@@ -1,11 +1,11 @@
-//! Time and randomness of a core.
+//! A core's sources of time and random numbers.
 
 use std::cell::RefCell;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use rustix::rand::{GetRandomFlags, getrandom};
 
-/// Monotonic and wall time. All cores of one machine count from the same instant.
+/// The monotonic clock. All cores of a runtime count from the same instant.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     start: Instant,
@@ -17,7 +17,7 @@ impl Clock {
     }
 
     pub(crate) fn now_ns(&self) -> u64 {
-        u64::try_from(self.start.elapsed().as_nanos()).expect("a machine runs for less than 584 years")
+        u64::try_from(self.start.elapsed().as_nanos()).expect("uptime is less than 584 years")
     }
 }
 
@@ -29,8 +29,7 @@ pub(crate) fn wall_ms() -> i64 {
     }
 }
 
-/// The kernel's random bytes, fetched a page of words at a time: good enough for secrets, and one
-/// system call in 64.
+/// Random numbers from the kernel, suitable for secrets. Fetches 64 words per system call.
 #[derive(Debug, Default)]
 pub(crate) struct Random {
     words: RefCell<Vec<u64>>,
@@ -42,7 +41,7 @@ impl Random {
         if words.is_empty() {
             refill(&mut words);
         }
-        words.pop().expect("just filled")
+        words.pop().expect("the buffer was just refilled")
     }
 }
 
@@ -53,7 +52,7 @@ fn refill(words: &mut Vec<u64>) {
         match getrandom(&mut bytes[filled..], GetRandomFlags::empty()) {
             Ok(n) => filled += n,
             Err(rustix::io::Errno::INTR) => {}
-            Err(error) => panic!("the kernel gives no random bytes: {error}"),
+            Err(error) => panic!("failed to get random bytes from the kernel: {error}"),
         }
     }
     words.extend(bytes.as_chunks::<8>().0.iter().map(|word| u64::from_ne_bytes(*word)));

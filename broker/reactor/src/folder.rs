@@ -1,5 +1,5 @@
-//! A data directory through plain, blocking system calls. Runs on helper threads: the portable machine
-//! does all of its file work here, the ring everything that is not a direct read or write.
+//! Blocking system calls on a data directory, run on helper threads. The portable runtime does all file I/O
+//! here; the io_uring runtime does everything but direct reads and writes.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -22,7 +22,7 @@ impl Folder {
         Self { root }
     }
 
-    /// The real path. Whoever names a file, it stays inside the data directory.
+    /// Resolves a relative path, rejecting any that could escape the data directory.
     pub(crate) fn path(&self, relative: &str) -> io::Result<PathBuf> {
         let plain = Path::new(relative).components().all(|part| matches!(part, Component::Normal(_)));
         if !plain {
@@ -32,7 +32,7 @@ impl Folder {
         Ok(self.root.join(relative))
     }
 
-    /// Opens a file; `direct` says whether this filesystem can bypass the page cache.
+    /// Opens a file. `direct` is whether the filesystem supports `O_DIRECT`.
     pub(crate) fn open(&self, relative: &str, mode: Mode, direct: bool) -> io::Result<File> {
         let mut options = OpenOptions::new();
         options.read(true).write(true);
@@ -57,7 +57,7 @@ impl Folder {
             let entry = entry?;
             let facts = match entry.metadata() {
                 Ok(facts) => facts,
-                // Removed between being listed and being looked at.
+                // The entry was removed between `readdir` and `stat`.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) => return Err(error),
             };
@@ -102,8 +102,8 @@ pub(crate) fn is_direct(mode: Mode) -> bool {
     matches!(mode, Mode::Direct | Mode::DirectCreate)
 }
 
-/// Reads up to `bytes` bytes; fewer only at the end of the file. For a direct file, the blocks around
-/// them are read and cut.
+/// Reads up to `bytes` bytes; fewer only at the end of the file. With direct I/O, reads the enclosing blocks
+/// and slices out the requested range.
 pub(crate) fn read_at(file: &File, position: u64, bytes: usize, direct: bool) -> io::Result<Bytes> {
     if bytes == 0 {
         return Ok(Bytes::new());
@@ -122,8 +122,8 @@ fn fill(file: &File, position: u64, into: &mut [u8]) -> io::Result<usize> {
             Ok(0) => break,
             Ok(n) => filled += n,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            // A direct read that ended inside a block has met the end of the file; asking again from
-            // there is refused.
+            // A direct read that stopped inside a block has reached the end of the file; reading on from that
+            // unaligned position fails.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput && filled > 0 => break,
             Err(error) => return Err(error),
         }
@@ -139,7 +139,8 @@ pub(crate) fn write_at(file: &File, position: u64, data: &[u8], sync: Sync) -> i
     }
 }
 
-/// Reserves and grows. Where the filesystem cannot reserve, the file at least gets its length.
+/// Preallocates a range and extends the file. If the filesystem lacks `fallocate`, only sets the file's
+/// length.
 pub(crate) fn allocate(file: &File, position: u64, bytes: u64) -> io::Result<()> {
     match rustix::fs::fallocate(file, FallocateFlags::empty(), position, bytes) {
         Ok(()) => Ok(()),
@@ -151,7 +152,7 @@ pub(crate) fn allocate(file: &File, position: u64, bytes: u64) -> io::Result<()>
     }
 }
 
-/// The whole blocks that hold a range of bytes.
+/// The block-aligned range that encloses a range of bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Span {
     pub(crate) position: u64,
@@ -162,11 +163,11 @@ pub(crate) struct Span {
 impl Span {
     pub(crate) fn around(position: u64, bytes: usize) -> Self {
         let start = position - position % BLOCK_BYTES as u64;
-        let skip = usize::try_from(position - start).expect("less than a block");
+        let skip = usize::try_from(position - start).expect("the offset is less than one block");
         Self { position: start, skip, bytes: (skip + bytes).next_multiple_of(BLOCK_BYTES) }
     }
 
-    /// The bytes asked for, of those that were read.
+    /// Slices the requested bytes out of the blocks that were read.
     pub(crate) fn cut(self, read: Bytes, bytes: usize) -> Bytes {
         let from = self.skip.min(read.len());
         let to = (self.skip + bytes).min(read.len());
@@ -184,8 +185,8 @@ mod tests {
         assert_eq!(span, Span { position: 4096, skip: 904, bytes: 4096 });
         assert_eq!(Span::around(4090, 10), Span { position: 0, skip: 4090, bytes: 8192 });
         let read = Bytes::from(vec![7; 950]);
-        assert_eq!(span.cut(read.clone(), 100).len(), 46, "the file ended there");
-        assert_eq!(Span::around(8191, 1).cut(read, 1).len(), 0, "behind the end");
+        assert_eq!(span.cut(read.clone(), 100).len(), 46, "the read stops at the end of the file");
+        assert_eq!(Span::around(8191, 1).cut(read, 1).len(), 0, "the range starts past the end of the file");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! What a shard needs of the machine, and the one it runs on.
+//! The traits through which a shard uses its runtime, and the current thread's `Host`.
 
 use std::cell::RefCell;
 use std::io::{self, IoSlice};
@@ -9,10 +9,10 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use storage::disk::{Class, Disk, LocalFuture};
 
-/// Work sent to another core; runs there between other tasks, in the order sent.
+/// Work sent to another core. It runs there between other tasks, in the order sent.
 pub type Job = Box<dyn FnOnce() + Send>;
 
-/// An accepted connection on its way to the core that will serve it.
+/// An accepted connection being handed to the core that will serve it.
 #[derive(Debug)]
 pub struct Socket {
     pub stream: Stream,
@@ -20,11 +20,11 @@ pub struct Socket {
     pub local: SocketAddr,
 }
 
-/// What a connection is to the machine that made it; no other can adopt it.
+/// The underlying connection. Only the kind of runtime that created it can adopt it.
 #[derive(Debug)]
 pub enum Stream {
     Kernel(TcpStream),
-    /// The number by which a simulated network knows it.
+    /// The connection's id in a simulated network.
     Simulated(u64),
 }
 
@@ -37,9 +37,9 @@ impl Stream {
     }
 }
 
-/// One core's view of the machine. One per thread, set once at its start.
+/// One core's interface to the runtime. Each core thread sets its own once, at startup.
 pub trait Host {
-    /// This core, from 0, and how many there are.
+    /// This core's index, from 0 to `cores() - 1`.
     fn core(&self) -> usize;
     fn cores(&self) -> usize;
     /// Monotonic nanoseconds.
@@ -48,47 +48,48 @@ pub trait Host {
     fn wall_ms(&self) -> i64;
     fn random(&self) -> u64;
     fn sleep(&self, duration: Duration) -> LocalFuture<'static, ()>;
-    /// Runs a task on this core. `Background` tasks must await [`Host::breathe`] every 50 us of work.
+    /// Runs a task on this core. `Background` tasks must await [`Host::breathe`] after every 50 us of work.
     fn spawn(&self, class: Class, task: LocalFuture<'static, ()>);
-    /// Lets everything else on this core run first.
+    /// Yields, so that all other work on this core runs first.
     fn breathe(&self) -> LocalFuture<'static, ()>;
-    /// Runs a job on another core (or this one, later). Order is kept per pair of cores. True if that core
-    /// was waiting for something to do.
+    /// Runs a job on another core (or later on this one). Order is preserved per pair of cores. Returns true
+    /// if the target core was asleep.
     fn send(&self, core: usize, job: Job) -> bool;
-    /// Runs blocking or long CPU work on a helper thread and waits for it.
+    /// Runs blocking or long CPU-bound work on a helper thread and waits for it.
     fn offload(&self, work: Job) -> LocalFuture<'static, ()>;
-    /// As [`Host::offload`] for a short computation that a client waits for: it is neither behind long work, nor starved by
-    /// busy cores. It must not block.
+    /// Like [`Host::offload`], for a short computation that a client is waiting for. The work is neither
+    /// queued behind long jobs nor starved by busy cores. It must not block.
     fn offload_promptly(&self, work: Job) -> LocalFuture<'static, ()> {
         self.offload(work)
     }
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>>;
-    /// Connects to a peer; waits as long as the kernel does, so race it with a sleep.
+    /// Connects to a peer. Only the kernel's timeout applies, so callers should add their own.
     fn connect(&self, address: SocketAddr) -> LocalFuture<'static, io::Result<Rc<dyn Conn>>>;
-    /// Takes over a connection that a listener, perhaps on another core, accepted, or another core released.
+    /// Takes over a connection that a listener (possibly on another core) accepted, or that another core
+    /// released.
     fn adopt(&self, socket: Socket) -> io::Result<Rc<dyn Conn>>;
-    /// How many connections there may be, on all cores together, without files running out of descriptors. It changes as
-    /// files are opened and closed.
+    /// The maximum number of connections, across all cores, that leaves enough descriptors for files. It
+    /// changes as files are opened and closed.
     fn connections_max(&self) -> usize;
     /// The data directories, in configured order.
     fn disks(&self) -> Vec<Rc<dyn Disk>>;
-    /// What waits for this core and its disks right now.
+    /// The current queue lengths of this core and its disks.
     fn load(&self) -> Load;
-    /// Ends the process at once, as a crash does.
+    /// Exits the process immediately, without any cleanup, like a crash.
     fn exit(&self, status: i32) -> ! {
         std::process::exit(status)
     }
 }
 
-/// What waits, counted when asked.
+/// A snapshot of a core's queue lengths.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {
-    /// Jobs sent to this core that have not run.
+    /// Jobs sent to this core that have not run yet.
     pub mailbox: usize,
-    /// Reads and writes of files that are under way: in this core's ring, or on the helper threads, which
-    /// all cores share and the first core answers for.
+    /// File reads and writes in flight: in this core's ring, or on the helper threads, which all cores share
+    /// and core 0 reports.
     pub transfers: usize,
-    /// Those that wait for their turn.
+    /// File reads and writes that are queued and not started yet.
     pub transfers_waiting: usize,
 }
 
@@ -100,28 +101,29 @@ pub trait Listener {
 
 /// A byte stream to a client. One task may read while another writes.
 pub trait Conn {
-    /// Waits for bytes and appends them to `into`: as many as its spare capacity holds, or, if it has
-    /// none, as the machine then makes room for. So an idle connection holds no buffer. 0 bytes: the
-    /// peer is done. Dropping the future loses nothing.
+    /// Waits for data and appends it to `into`, up to its spare capacity. If there is no spare capacity, the
+    /// runtime allocates when data arrives, so an idle connection holds no buffer. Returns 0 at end of
+    /// stream. Cancel safe: dropping the future loses no data.
     fn read<'a>(&'a self, into: &'a mut BytesMut) -> LocalFuture<'a, io::Result<usize>>;
-    /// For who knows that so many bytes are on their way, and need not be woken for each packet: resolves when they are there
-    /// to be read, or earlier. A peer may never send them, so race it with a sleep.
+    /// Resolves when the given number of bytes can be read, or earlier. Spares a caller that expects that
+    /// many bytes a wakeup per packet. The peer may never send them, so add a timeout.
     fn arrived(&self, _bytes: usize) -> LocalFuture<'_, ()> {
         Box::pin(std::future::ready(()))
     }
-    /// Writes all of a gather list, in order. If the future is dropped, part of it may have been sent:
-    /// close the connection then.
+    /// Writes an entire gather list, in order. Not cancel safe: if the future is dropped, part of the data
+    /// may have been sent and the connection must be closed.
     fn write<'a>(&'a self, gather: &'a [Bytes]) -> LocalFuture<'a, io::Result<()>>;
-    /// Writes what can be written without waiting, and says how much that was; perhaps nothing. For bytes that are only lent. No
-    /// other write may be under way.
+    /// Writes as much as possible without blocking and returns the number of bytes, possibly 0. Meant for
+    /// borrowed data. No other write may be in progress.
     fn write_now(&self, _gather: &[IoSlice<'_>]) -> io::Result<usize> {
         Ok(0)
     }
-    /// Whether the peer sends no more than what it has sent, though that may not be read yet.
+    /// Whether the peer has closed its sending side. Data it sent earlier may still be unread.
     fn peer_is_done(&self) -> bool;
-    /// Ends both directions; pending reads and writes return. After a release it does nothing.
+    /// Shuts down both directions; pending reads and writes return. Does nothing after `release`.
     fn close(&self);
-    /// Lets a core, perhaps another one, adopt the connection. No read or write may be under way or follow.
+    /// Detaches the connection so that any core can adopt it. No read or write may be in progress or start
+    /// afterwards.
     fn release(&self) -> io::Result<Socket>;
 }
 
@@ -129,20 +131,20 @@ thread_local! {
     static HOST: RefCell<Option<Rc<dyn Host>>> = const { RefCell::new(None) };
 }
 
-/// The machine this core runs on.
+/// Returns the current core's `Host`.
 ///
 /// # Panics
-/// If the thread is not a core of a started machine.
+/// If the current thread is not a core of a running runtime.
 pub fn host() -> Rc<dyn Host> {
-    HOST.with(|host| host.borrow().clone()).expect("called on a core")
+    HOST.with(|host| host.borrow().clone()).expect("host() must be called on a core thread")
 }
 
-/// Makes `host` the machine of this thread: at the start of a core, and in tests.
+/// Sets the current thread's `Host`. Called when a core starts, and by tests.
 pub fn set_host(host: Rc<dyn Host>) {
     HOST.with(|slot| *slot.borrow_mut() = Some(host));
 }
 
-/// The thread's core has ended.
+/// Clears the current thread's `Host` when its core exits.
 pub(crate) fn clear_host() {
     HOST.with(|slot| slot.borrow_mut().take());
 }

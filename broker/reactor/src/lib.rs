@@ -1,9 +1,10 @@
-//! The machine under a shard. The only crate that names `glommio` or `io_uring`.
+//! The thread-per-core runtime that shards run on. The only crate that uses `glommio` or `io_uring`.
 //!
-//! [`Host`] and [`Conn`], beside storage's `Disk` and `File`, are the one seam between the broker and
-//! the world: `ring` is glommio with an own io_uring ring per shard, `portable` a tokio current-thread
-//! runtime per core. [`machine::start`] runs one event loop per core on either.
-#![allow(clippy::disallowed_methods, reason = "time, threads, files and sockets come from here")]
+//! [`Host`] and [`Conn`], together with storage's `Disk` and `File`, are the broker's only interface to the
+//! operating system. There are two implementations: `ring` is glommio plus a dedicated io_uring per core, and
+//! `portable` is a tokio current-thread runtime per core. [`runtime::start`] runs one event loop per core on
+//! either.
+#![allow(clippy::disallowed_methods, reason = "this crate provides time, threads, files and sockets")]
 
 mod blocking;
 mod bytes_pool;

@@ -1,15 +1,15 @@
-//! What the kernel lets this process have of open files and locked memory. Soft limits are raised to the hard ones: they
-//! are meant for programs that cannot deal with more.
+//! Resource limits on open files and locked memory. Soft limits are raised to the hard limits, since they
+//! only protect programs that cannot handle more.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::thread::{CapabilitySet, capabilities};
 
-/// Limits on locked memory in bytes; `u64::MAX` is none.
+/// `RLIMIT_MEMLOCK` in bytes; `u64::MAX` means unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Memlock {
     pub soft: u64,
     pub hard: u64,
-    /// Registered memory is not counted against them (CAP_IPC_LOCK).
+    /// The process has `CAP_IPC_LOCK`, so registered memory does not count against the limits.
     pub exempt: bool,
 }
 
@@ -19,7 +19,7 @@ pub(crate) fn raise_memlock() -> Memlock {
     Memlock { soft: current.unwrap_or(u64::MAX), hard: maximum.unwrap_or(u64::MAX), exempt }
 }
 
-/// How many files may be open then.
+/// Raises the open-file limit and returns the resulting value.
 pub(crate) fn raise_open_files() -> u64 {
     raise(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
@@ -31,15 +31,15 @@ pub(crate) fn open_files() -> u64 {
 fn raise(resource: Resource) -> Rlimit {
     let Rlimit { current, maximum } = getrlimit(resource);
     if current != maximum {
-        // Refused by some sandboxes: the limit stays what it was.
+        // Some sandboxes forbid this; the limit then stays unchanged.
         let _ = setrlimit(resource, Rlimit { current: maximum, maximum });
     }
     getrlimit(resource)
 }
 
-/// How many connections there may be when `open_max` files may be open and `files` of data directories are. Some
-/// descriptors stay free for more of those, so that no crowd of clients can keep a log from its disk. Where logs have
-/// taken even these, a few clients are still heard.
+/// Returns the connection limit, given the descriptor limit `open_max` and the number of open `files` in data
+/// directories. Some descriptors are reserved for more files, so that clients cannot prevent a log from
+/// opening its own. If logs have used up even the reserve, a few connections are still allowed.
 pub(crate) fn connections_max(open_max: u64, files: usize, cores: usize) -> usize {
     let kept = (open_max / KEPT_SHARE).min(KEPT_MAX);
     let others = files as u64 + MACHINES_OWN + cores as u64 * CORES_OWN;
@@ -47,12 +47,12 @@ pub(crate) fn connections_max(open_max: u64, files: usize, cores: usize) -> usiz
     usize::try_from(left).unwrap_or(usize::MAX)
 }
 
-/// The part of all descriptors that connections leave to files, and the most that this has to be.
+/// The reserve for files is 1/`RESERVED_DIVISOR` of all descriptors, and at most `RESERVED_MAX`.
 const KEPT_SHARE: u64 = 8;
 const KEPT_MAX: u64 = 1024;
-/// Listeners, locks, standard streams, HTTP.
+/// Descriptors that the process needs for listeners, locks, standard streams and HTTP.
 const MACHINES_OWN: u64 = 24;
-/// Rings, bells and the like.
+/// Descriptors that each core needs for rings, eventfds and the like.
 const CORES_OWN: u64 = 8;
 
 #[cfg(test)]
@@ -63,7 +63,7 @@ mod tests {
     fn connections_leave_descriptors_to_files() {
         assert_eq!(connections_max(1024, 0, 2), 1024 - 40 - 128);
         assert_eq!(connections_max(1024, 500, 2), 1024 - 40 - 128 - 500);
-        assert_eq!(connections_max(1024, 1000, 2), 64, "a few are heard in any case");
+        assert_eq!(connections_max(1024, 1000, 2), 64, "a few connections are always allowed");
         assert_eq!(connections_max(1 << 20, 0, 2), (1 << 20) - 40 - 1024);
         assert!(connections_max(u64::MAX, 1 << 20, 64) > 1 << 40);
     }

@@ -1,4 +1,4 @@
-//! Starting and stopping the machine: one thread with one event loop per core.
+//! Starts and stops the runtime: one thread with one event loop per core.
 
 mod cgroup;
 mod cpus;
@@ -27,31 +27,31 @@ use crate::probe::{self, Obstacle};
 use crate::ring;
 use crate::seat::{Seat, Shared};
 
-/// What every core runs, with [`crate::host()`] set.
+/// The main task that every core runs, with [`crate::host()`] set.
 pub type Main = Arc<dyn Fn() -> LocalFuture<'static, ()> + Send + Sync>;
 
-/// The machine one wants.
+/// The configuration of a runtime.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub kind: Kind,
     /// One entry per core.
     pub cores: Vec<CorePlan>,
-    /// Existing folders; [`crate::Host::disks`] keeps their order.
+    /// Existing directories; [`crate::Host::disks`] preserves their order.
     pub data_dirs: Vec<PathBuf>,
     pub pin: Pin,
 }
 
 impl Plan {
-    /// `cores` equal cores, the kind and the pinning as the machine suggests.
+    /// A plan for `cores` identical cores, with kind and pinning chosen automatically.
     pub fn new(cores: usize, data_dirs: Vec<PathBuf>) -> Self {
         Self { kind: Kind::Auto, cores: vec![CorePlan::default(); cores], data_dirs, pin: Pin::Auto }
     }
 }
 
-/// What the event loops are made of.
+/// The event loop implementation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// `Ring` where io_uring is within reach, else `Portable`.
+    /// `Ring` if io_uring is available, otherwise `Portable`.
     Auto,
     /// glommio and io_uring.
     Ring,
@@ -59,11 +59,11 @@ pub enum Kind {
     Portable,
 }
 
-/// Whether a core's thread stays on one CPU.
+/// Whether each core's thread is pinned to one CPU.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pin {
-    /// Only if this process has its CPUs to itself: a pinned thread on a shared CPU is 10 to 25 times
-    /// slower, a free one at most twice.
+    /// Pin only if this process has exclusive use of its CPUs: on a shared CPU a pinned thread is 10 to 25
+    /// times slower, an unpinned one at most twice.
     Auto,
     On,
     Off,
@@ -72,12 +72,12 @@ pub enum Pin {
 /// One core of a [`Plan`].
 #[derive(Clone, Debug)]
 pub struct CorePlan {
-    /// The CPU to use if pinned; one of the allowed if not said.
+    /// The CPU to pin to; if `None`, one of the allowed CPUs is chosen.
     pub cpu: Option<usize>,
-    /// The most memory registered with the kernel for direct I/O. Taken as it is needed.
+    /// Upper limit on memory registered with the kernel for direct I/O. Allocated on demand.
     pub registered_bytes: usize,
     pub shares: Shares,
-    /// How long a core without anything to do looks again instead of sleeping.
+    /// How long an idle core busy-polls before it sleeps.
     pub spin: Duration,
 }
 
@@ -87,7 +87,7 @@ impl Default for CorePlan {
     }
 }
 
-/// How the classes of tasks divide a core that has more to do than time.
+/// The CPU shares of the task classes on a saturated core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shares {
     pub append: usize,
@@ -101,14 +101,14 @@ impl Default for Shares {
     }
 }
 
-/// A data directory and what its filesystem can do.
+/// A data directory and whether its filesystem supports direct I/O.
 #[derive(Clone, Debug)]
 pub(crate) struct DataDir {
     pub(crate) path: PathBuf,
     pub(crate) direct: bool,
 }
 
-/// A running machine.
+/// A running runtime, returned by [`start`].
 pub struct Machine {
     found: Found,
     shared: Arc<Shared>,
@@ -116,12 +116,12 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// `Ring` or `Portable`.
+    /// The implementation in use: `Ring` or `Portable`.
     pub fn kind(&self) -> Kind {
         self.found.kind
     }
 
-    /// What was found and chosen at the start.
+    /// What was detected and chosen at startup.
     pub fn found(&self) -> &Found {
         &self.found
     }
@@ -130,7 +130,7 @@ impl Machine {
         Handle { shared: self.shared.clone() }
     }
 
-    /// Waits until main has returned on every core. Tasks that are still running then are dropped.
+    /// Waits until the main task has returned on every core. Tasks still running at that point are dropped.
     pub fn join(self) -> io::Result<()> {
         let mut lost = false;
         for thread in self.threads {
@@ -144,7 +144,7 @@ impl Machine {
     }
 }
 
-/// Reaches the cores from threads that are none.
+/// Sends jobs to the cores from other threads.
 #[derive(Clone)]
 pub struct Handle {
     shared: Arc<Shared>,
@@ -155,16 +155,16 @@ impl Handle {
         self.shared.mailboxes.len()
     }
 
-    /// Runs a job on a core. Jobs from one thread keep their order.
+    /// Runs a job on a core. Jobs from one thread run in the order sent.
     pub fn send(&self, core: usize, job: Job) {
         self.shared.mailboxes[core].post(job);
     }
 }
 
-/// Starts a machine: `main` runs on every core once all of them are up.
+/// Starts a runtime. `main` runs on every core once all cores are up.
 pub fn start(plan: Plan, main: Main) -> io::Result<Machine> {
     if plan.cores.is_empty() {
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, "a machine needs a core"));
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "the runtime needs at least one core"));
     }
     let mut found = inspect(&plan)?;
     let auto = plan.kind == Kind::Auto && found.kind == Kind::Ring;
@@ -191,7 +191,7 @@ fn start_on(plan: &Plan, found: Found, main: Main) -> io::Result<Machine> {
             move |seat, bell, ready| ring::run(seat, bell, &*main, ready)
         }),
     }?;
-    // Order: before the cores, which count on them.
+    // Order: start the helper pools before the cores, which depend on them.
     for pool in [&shared.files, &shared.workers, &shared.handshakes] {
         pool.begin().map_err(no_thread)?;
     }
@@ -199,7 +199,7 @@ fn start_on(plan: &Plan, found: Found, main: Main) -> io::Result<Machine> {
     Ok(Machine { found, shared, threads })
 }
 
-/// Looks at the computer and decides what to run.
+/// Inspects the host and chooses the event loop implementation and pinning.
 fn inspect(plan: &Plan) -> io::Result<Found> {
     let io_uring = probe::io_uring(plan.cores.len());
     let kind = match (plan.kind, &io_uring) {
@@ -232,18 +232,18 @@ fn inspect(plan: &Plan) -> io::Result<Found> {
     })
 }
 
-/// A core cannot be pinned to a CPU that is not for this process.
+/// Rejects a plan that pins a core to a CPU outside this process's affinity mask.
 fn check_cpus(plan: &Plan, allowed: &Allowed) -> io::Result<()> {
     for (core, cpu) in plan.cores.iter().enumerate().filter_map(|(core, plan)| Some((core, plan.cpu?))) {
         if !allowed.cpus.contains(&cpu) {
-            let text = format!("core {core} is to run on CPU {cpu}, of {:?} that are allowed", allowed.cpus);
+            let text = format!("cannot pin core {core} to CPU {cpu}: the allowed CPUs are {:?}", allowed.cpus);
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
     }
     Ok(())
 }
 
-/// CPUs in a list like `0-3,8`.
+/// Counts the CPUs in a list like `0-3,8`.
 fn count(list: &str) -> usize {
     let range = |range: &str| -> Option<usize> {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
@@ -252,7 +252,7 @@ fn count(list: &str) -> usize {
     list.trim().split(',').filter_map(range).sum()
 }
 
-/// Makes the mailboxes, and what each core's thread will do.
+/// Creates the shared state, including the mailboxes, and each core's thread function.
 fn assemble<B: Send + 'static>(
     plan: &Plan,
     found: &Found,
@@ -262,7 +262,7 @@ fn assemble<B: Send + 'static>(
     let (mailboxes, bells): (Vec<_>, Vec<B>) = mailboxes.collect::<io::Result<Vec<_>>>()?.into_iter().unzip();
     let dir = |facts: &DirFacts| DataDir { path: facts.path.clone(), direct: facts.direct.is_used() };
     let dirs = found.dirs.iter().map(dir).collect();
-    // A thread begins with the mask of the one that starts it: a pinned core's would be a single CPU.
+    // A thread inherits its creator's affinity mask, which for a pinned core is a single CPU.
     let helpers = found.pinned.then(|| found.allowed.cpus.clone());
     let shared = Arc::new(Shared::new(mailboxes, dirs, helpers.unwrap_or_default()));
     let bodies = seats(plan, found, &shared).into_iter().zip(bells).map(|(seat, bell)| {
@@ -283,7 +283,8 @@ fn seats(plan: &Plan, found: &Found, shared: &Arc<Shared>) -> Vec<Seat> {
     plan.cores.iter().enumerate().map(seat).collect()
 }
 
-/// The CPU of each core, if it is to be pinned: the one it names, else one that none names, as long as there are any.
+/// Returns the CPU to pin each core to: the configured one, otherwise one that no core is configured for,
+/// while any are left.
 fn pins(plan: &Plan, allowed: &[usize]) -> Vec<usize> {
     let is_named = |cpu: &usize| plan.cores.iter().any(|core| core.cpu == Some(*cpu));
     let mut free = allowed.iter().copied().filter(|cpu| !is_named(cpu));
@@ -293,11 +294,11 @@ fn pins(plan: &Plan, allowed: &[usize]) -> Vec<usize> {
     plan.cores.iter().enumerate().map(pin).collect()
 }
 
-/// What a core's thread does; it calls the argument when it is up and goes on only if that says so.
+/// A core's thread function. It calls its argument once initialized, and continues only if that returns true.
 type Body = Box<dyn FnOnce(&Ready) + Send>;
 type Ready = dyn Fn(io::Result<()>) -> bool;
 
-/// Starts the threads; none goes on before all are up, and none at all if one fails.
+/// Starts the core threads. None proceeds until all are initialized, and all exit if one fails.
 fn launch(shared: &Arc<Shared>, bodies: Vec<Body>) -> io::Result<Vec<JoinHandle<()>>> {
     let (report, reports) = mpsc::channel::<io::Result<()>>();
     let mut threads = Vec::new();
@@ -321,7 +322,7 @@ fn launch(shared: &Arc<Shared>, bodies: Vec<Body>) -> io::Result<Vec<JoinHandle<
         match reports.recv() {
             Ok(Ok(())) => {}
             Ok(Err(error)) => failure = Some(error),
-            Err(_) => failure = Some(io::Error::other("a core's thread ended before it was up")),
+            Err(_) => failure = Some(io::Error::other("a core's thread exited during startup")),
         }
     }
     if let Some(error) = failure {
@@ -333,13 +334,13 @@ fn launch(shared: &Arc<Shared>, bodies: Vec<Body>) -> io::Result<Vec<JoinHandle<
         return Err(error);
     }
     for gate in gates {
-        // A core that is up waits for this.
+        // An initialized core waits for this signal.
         let _ = gate.send(());
     }
     Ok(threads)
 }
 
-/// Why a thread could not be started, with what to do about it.
+/// Adds a remedy for the operator to the error from a failed thread spawn.
 pub fn no_thread(error: io::Error) -> io::Error {
     let remedy = "raise `ulimit -u`, TasksMax= in the systemd unit, or the container's limit of processes";
     io::Error::new(error.kind(), format!("cannot start a thread ({error}): {remedy}"))
@@ -352,7 +353,7 @@ mod tests {
 
     use super::*;
 
-    /// What a filesystem without O_DIRECT gets: any position and length, and the same bytes back.
+    /// Without `O_DIRECT`, writes of any position and length succeed and read back unchanged.
     #[test]
     fn a_filesystem_that_cannot_be_direct_is_written_through_the_page_cache() {
         let folder = std::env::temp_dir().join(format!("not-direct-{}", std::process::id()));
@@ -389,7 +390,7 @@ mod tests {
         check_cpus(&plan, &allowed).unwrap();
         plan.cores[1].cpu = Some(5);
         let refused = check_cpus(&plan, &allowed).unwrap_err().to_string();
-        assert_eq!(refused, "core 1 is to run on CPU 5, of [2, 4] that are allowed");
+        assert_eq!(refused, "cannot pin core 1 to CPU 5: the allowed CPUs are [2, 4]");
     }
 
     #[test]

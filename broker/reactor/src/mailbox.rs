@@ -1,7 +1,7 @@
-//! Work sent to a core from other cores and from foreign threads.
+//! A core's queue of jobs from other cores and other threads.
 //!
-//! One queue per receiving core; jobs of one sender keep their order. A sender rings the receiver's
-//! bell only when the receiver has said that it is about to wait, so a burst costs one wake-up.
+//! There is one queue per receiving core, and jobs from one sender stay in order. A sender wakes the receiver
+//! only if the receiver has announced that it is about to sleep, so a burst of jobs costs one wakeup.
 
 use std::sync::atomic::{AtomicBool, Ordering, fence};
 
@@ -9,7 +9,7 @@ use crossbeam_queue::SegQueue;
 
 use crate::host::Job;
 
-/// Wakes the task of a core that drains its mailbox. Called from any thread.
+/// Wakes the task that drains a core's mailbox. May be called from any thread.
 pub(crate) trait Bell: Send + Sync {
     fn ring(&self);
 }
@@ -25,21 +25,22 @@ impl Mailbox {
         Self { jobs: SegQueue::new(), waiting: AtomicBool::new(false), bell }
     }
 
-    /// True if the receiver had to be woken.
+    /// Enqueues a job and wakes the receiver if needed. Returns true if it was woken.
     pub(crate) fn post(&self, job: Job) -> bool {
         self.push(job) && self.wake()
     }
 
-    /// True if the receiver sleeps: then the caller must [`Mailbox::wake`] it, now or soon.
+    /// Enqueues a job. Returns true if the receiver is asleep; the caller must then call [`Mailbox::wake`],
+    /// now or soon.
     pub(crate) fn push(&self, job: Job) -> bool {
         self.jobs.push(job);
-        // Order: the job is visible before `waiting` is looked at; `begin_wait` does the reverse. One
-        // of the two sees the other.
+        // Order: publish the job before reading `waiting`; `begin_wait` does the reverse. So at least one
+        // side sees the other's write.
         fence(Ordering::SeqCst);
         self.waiting.load(Ordering::Relaxed)
     }
 
-    /// True if the receiver was still asleep.
+    /// Wakes the receiver. Returns true if it was still asleep.
     pub(crate) fn wake(&self) -> bool {
         let rings = self.waiting.swap(false, Ordering::AcqRel);
         if rings {
@@ -48,7 +49,7 @@ impl Mailbox {
         rings
     }
 
-    /// Runs what has come, up to a limit. True if there may be more.
+    /// Runs queued jobs, up to a limit. Returns true if more may be queued.
     pub(crate) fn run_some(&self) -> bool {
         for _ in 0..JOBS_PER_TURN {
             match self.jobs.pop() {
@@ -59,17 +60,18 @@ impl Mailbox {
         true
     }
 
-    /// Jobs that have not run.
+    /// The number of queued jobs.
     pub(crate) fn len(&self) -> usize {
         self.jobs.len()
     }
 
-    /// The receiver is awake for another reason: nobody need ring.
+    /// Marks the receiver as awake, so that senders skip the wakeup.
     pub(crate) fn end_wait(&self) {
         self.waiting.store(false, Ordering::Relaxed);
     }
 
-    /// Says that the receiver will now wait for its bell; false if something came meanwhile.
+    /// Announces that the receiver is about to sleep. Returns false if a job is queued, in which case it must
+    /// not sleep.
     pub(crate) fn begin_wait(&self) -> bool {
         self.waiting.store(true, Ordering::Relaxed);
         fence(Ordering::SeqCst);
@@ -81,7 +83,7 @@ impl Mailbox {
     }
 }
 
-/// Jobs run before other tasks of the core get their turn.
+/// Maximum number of jobs to run before yielding to the core's other tasks.
 const JOBS_PER_TURN: usize = 256;
 
 #[cfg(test)]
@@ -105,7 +107,7 @@ mod tests {
         let mailbox = Mailbox::new(Box::new(Count(rings.clone())));
         assert!(!mailbox.post(Box::new(|| {})));
         assert_eq!(rings.load(Ordering::Relaxed), 0);
-        assert!(!mailbox.begin_wait(), "a job is there");
+        assert!(!mailbox.begin_wait(), "a job is queued");
         assert!(!mailbox.run_some());
         assert!(mailbox.begin_wait());
         let woke = (0..10).filter(|_| mailbox.post(Box::new(|| {}))).count();

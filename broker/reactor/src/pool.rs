@@ -1,8 +1,7 @@
-//! Helper threads for what blocks or computes for long. One pool serves all cores of a machine.
+//! Helper threads for blocking or long-running work. Each pool serves all cores of a runtime.
 //!
-//! One thread is there from the start and stays, so that work can always go on; more are started when work has to wait,
-//! and leave after idle time. A result comes back through the mailbox of the core that asked, so a core has one way of
-//! being woken.
+//! One permanent thread guarantees progress. More are started when jobs would have to wait, and exit when
+//! idle. Results return through the calling core's mailbox, so a core has a single wakeup mechanism.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -27,9 +26,9 @@ pub(crate) struct Pool {
 struct Shared {
     name: &'static str,
     threads_max: usize,
-    /// Where its threads run; empty: wherever the one that starts them does.
+    /// The threads' CPU affinity; if empty, it is inherited from the spawning thread.
     cpus: Vec<usize>,
-    /// Its threads run where nobody else wants to.
+    /// Whether the threads run at the lowest priority.
     is_nice: bool,
     state: Mutex<State>,
     work: Condvar,
@@ -50,21 +49,21 @@ impl Pool {
         Self { shared: Arc::new(Shared { name, threads_max, cpus, is_nice: false, state, work }) }
     }
 
-    /// The same pool, not used yet, with threads that give way to all others.
+    /// Makes the pool's threads run at the lowest priority. Must be called before the pool is used.
     pub(crate) fn in_nobodys_way(self) -> Self {
-        let mut shared = Arc::into_inner(self.shared).expect("nobody uses it yet");
+        let mut shared = Arc::into_inner(self.shared).expect("the pool is not shared yet");
         shared.is_nice = true;
         Self { shared: Arc::new(shared) }
     }
 
-    /// Starts the thread that stays.
+    /// Starts the permanent thread.
     pub(crate) fn begin(&self) -> io::Result<()> {
-        // Order: counted first, since it may look at once.
+        // Order: count the thread before spawning it, since it may read the count immediately.
         lock(&self.shared.state).threads += 1;
         self.start_thread().inspect_err(|_| lock(&self.shared.state).threads -= 1)
     }
 
-    /// Runs `work` on a helper thread and gives its result to the core of `mailbox`. The work is done
+    /// Runs `work` on a helper thread and delivers the result to the core that owns `mailbox`. The work runs
     /// even if the future is dropped. If the work panics, so does the future.
     pub(crate) fn run<T, W>(&self, mailbox: &Arc<Mailbox>, work: W) -> impl Future<Output = T> + use<T, W>
     where
@@ -100,7 +99,7 @@ impl Pool {
         })
     }
 
-    /// Jobs under way, and waiting.
+    /// Returns the number of running and of queued jobs.
     pub(crate) fn load(&self) -> (usize, usize) {
         let state = lock(&self.shared.state);
         (state.threads - state.idle, state.queue.len())
@@ -116,11 +115,11 @@ impl Pool {
             let started = self.start_thread();
             state.threads += usize::from(started.is_ok());
             let was_short = std::mem::replace(&mut state.is_short, started.is_err());
-            // The work waits for a thread that is there.
+            // The job stays queued for an existing thread.
             if let Err(error) = started
                 && !was_short
             {
-                tracing::warn!(%error, pool = self.shared.name, "no more helper threads can be started; work waits");
+                tracing::warn!(%error, pool = self.shared.name, "failed to start another helper thread; jobs will wait for the existing ones");
             }
         }
     }
@@ -129,10 +128,10 @@ impl Pool {
         let shared = self.shared.clone();
         let thread = thread::Builder::new().name(shared.name.into());
         let started = thread.spawn(move || {
-            // A mask that is refused, say by a sandbox, costs time and nothing else.
+            // If setting the affinity fails, for example in a sandbox, only performance suffers.
             let _ = run_on(&shared.cpus);
             if shared.is_nice {
-                // Of this thread alone: the kernel has no other way to count.
+                // On Linux the nice value applies to this thread only.
                 let _ = setpriority_process(None, NICEST);
             }
             shared.serve();
@@ -152,7 +151,7 @@ impl Shared {
                 continue;
             }
             state.idle += 1;
-            let (back, wait) = self.work.wait_timeout(state, IDLE).expect("no holder of this lock panics");
+            let (back, wait) = self.work.wait_timeout(state, IDLE).expect("the pool lock is never poisoned");
             state = back;
             state.idle -= 1;
             let is_spare = state.threads > 1 || Arc::strong_count(self) == state.threads;
@@ -164,7 +163,7 @@ impl Shared {
     }
 }
 
-/// Gives the thread its mask.
+/// Sets the current thread's CPU affinity.
 fn run_on(cpus: &[usize]) -> io::Result<()> {
     if cpus.is_empty() {
         return Ok(());
@@ -180,10 +179,10 @@ struct Slot<T> {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no holder of this lock panics")
+    mutex.lock().expect("the pool lock is never poisoned")
 }
 
-/// The lowest of the kernel's priorities.
+/// The nice value of the lowest scheduling priority.
 const NICEST: i32 = 19;
-/// How long a helper thread without work stays.
+/// How long an idle helper thread waits before it exits.
 const IDLE: Duration = Duration::from_secs(10);

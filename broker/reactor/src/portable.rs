@@ -1,5 +1,5 @@
-//! The portable machine: per core a tokio current-thread runtime (epoll), files on helper threads.
-//! For where io_uring is blocked. Same promises as the ring, slower.
+//! The portable runtime, for hosts where io_uring is unavailable: a tokio current-thread runtime (epoll) per
+//! core, with file I/O on helper threads. It has the same guarantees as the io_uring runtime, but is slower.
 
 mod conn;
 
@@ -30,13 +30,13 @@ impl Bell for Arc<Notify> {
     }
 }
 
-/// A mailbox and what its core waits on.
+/// Creates a mailbox and the `Notify` that its core sleeps on.
 pub(crate) fn mailbox() -> (Arc<Mailbox>, Arc<Notify>) {
     let bell = Arc::new(Notify::new());
     (Arc::new(Mailbox::new(Box::new(bell.clone()))), bell)
 }
 
-/// A core's thread from start to end.
+/// The body of a core's thread.
 pub(crate) fn run(
     seat: Seat,
     bell: Arc<Notify>,
@@ -61,7 +61,7 @@ pub(crate) fn run(
         spawn_local(seat.main(main()));
         serve(&seat, &bell).await;
     });
-    // Order: tasks first, while what they use is still there.
+    // Order: drop the tasks first, while the host that they use still exists.
     drop(local);
     clear_host();
 }
@@ -75,12 +75,12 @@ fn set_up(seat: &Seat) -> io::Result<Runtime> {
     Builder::new_current_thread().enable_io().enable_time().build()
 }
 
-/// Runs what other cores send, until the machine stops.
+/// Runs jobs from the mailbox until the runtime stops.
 async fn serve(seat: &Seat, bell: &Notify) {
     let mailbox = seat.mailbox();
     loop {
         let more = mailbox.run_some();
-        // Order: after the jobs, since the one that told of the stop may have been among them.
+        // Order: check after running the jobs, since the stop notification may have been one of them.
         if seat.shared.is_stopping() {
             return;
         }
@@ -134,12 +134,12 @@ impl Host for Portable {
     }
 
     fn spawn(&self, _class: Class, task: LocalFuture<'static, ()>) {
-        // tokio has no classes: fairness rests on `breathe`.
+        // tokio has no task classes, so fairness relies on `breathe`.
         spawn_local(self.seat.guard(task));
     }
 
     fn breathe(&self) -> LocalFuture<'static, ()> {
-        // Woken only after the next look at epoll and the timers.
+        // The task resumes only after tokio has polled epoll and the timers.
         Box::pin(yield_now())
     }
 

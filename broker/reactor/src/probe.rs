@@ -1,6 +1,6 @@
-//! Whether io_uring is within reach, and if not, why, in words an operator can act on.
+//! Checks whether io_uring is available and, if not, explains why in terms an operator can act on.
 //!
-//! glommio itself panics or exits the process where it is not, so this is asked first.
+//! This check runs first, because glommio panics or exits the process if io_uring is unavailable.
 
 use std::fmt;
 use std::fs;
@@ -11,28 +11,28 @@ use io_uring::{IoUring, Probe, opcode};
 use crate::limits::{Memlock, raise_memlock};
 use crate::ring;
 
-/// What keeps the ring machine from running here.
+/// The reason why the io_uring runtime cannot run on this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// The sysctl kernel.io_uring_disabled is 1 (privileged processes only) or 2 (nobody).
+    /// The sysctl `kernel.io_uring_disabled` is 1 (privileged processes only) or 2 (disabled for all).
     Sysctl(u32),
-    /// A seccomp filter refuses the system call, as container runtimes do by default.
+    /// A seccomp filter blocks the system call, which is the default in container runtimes.
     Seccomp,
-    /// A security module refuses, or the reason cannot be seen from here.
+    /// A security module denies access, or the cause is not visible to this process.
     Forbidden,
     /// The kernel has no io_uring at all.
     NoSystemCall,
-    /// The kernel lacks operations that are needed.
+    /// The kernel lacks required io_uring operations.
     NoOperations(Vec<&'static str>),
-    /// Too little memory may be locked; soft and hard limit, and what is needed, in bytes.
+    /// `RLIMIT_MEMLOCK` is too low. All values are in bytes.
     Memlock {
         soft: u64,
         hard: u64,
         needed: u64,
     },
-    /// No descriptor, or no memory, was left for a ring.
+    /// There were not enough descriptors or memory to create a ring.
     Exhausted(i32),
-    /// A single ring works, but not all that the machine needs.
+    /// A single ring works, but starting the whole runtime failed.
     Start(String),
     Other(i32),
 }
@@ -81,8 +81,8 @@ impl fmt::Display for Obstacle {
             ),
             Self::Start(why) => write!(
                 f,
-                "io_uring is there, but a core cannot be started on it ({why}): raise the limits on locked \
-                 memory (`ulimit -l`) and open files (`ulimit -n`)"
+                "io_uring is available, but a core cannot be started on it ({why}): raise the limits on \
+                 locked memory (`ulimit -l`) and open files (`ulimit -n`)"
             ),
             Self::Other(errno) => {
                 write!(f, "io_uring cannot be set up: {}", io::Error::from_raw_os_error(*errno))
@@ -93,18 +93,20 @@ impl fmt::Display for Obstacle {
 
 impl std::error::Error for Obstacle {}
 
-/// How well the ring runs here.
+/// The optional io_uring features that this kernel supports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RingFacts {
-    /// Completions wait for the core's next system call instead of interrupting it (Linux 5.19).
+    /// Completions wait for the core's next system call instead of interrupting it
+    /// (`IORING_SETUP_COOP_TASKRUN`, Linux 5.19).
     pub cooperative: bool,
-    /// The kernel knows that one thread alone uses a ring (Linux 6.0).
+    /// A ring can be restricted to one submitting thread (`IORING_SETUP_SINGLE_ISSUER`, Linux 6.0).
     pub single_issuer: bool,
     /// Memory for direct I/O can be registered.
     pub registered_memory: bool,
 }
 
-/// Tries io_uring as a machine of some cores would use it. Raises the memlock limit as far as it may.
+/// Tests io_uring as a runtime with `cores` cores would use it. Also raises the memlock limit as far as
+/// permitted.
 pub fn io_uring(cores: usize) -> Result<RingFacts, Obstacle> {
     let release = rustix::system::uname().release().to_string_lossy().into_owned();
     memlock_verdict(raise_memlock(), cores, counts_rings(&release))?;
@@ -113,13 +115,13 @@ pub fn io_uring(cores: usize) -> Result<RingFacts, Obstacle> {
     let mut probe = Probe::new();
     let missing = match ring.submitter().register_probe(&mut probe) {
         Ok(()) => missing(|code| probe.is_supported(code)),
-        // Older than 5.6, where the question itself was added.
+        // The kernel is older than 5.6, which added `IORING_REGISTER_PROBE`.
         Err(_) => missing(|_| false),
     };
     if !missing.is_empty() {
         return Err(Obstacle::NoOperations(missing));
     }
-    // Not all that a core needs has a number to ask for: it is tried.
+    // Some required features have no opcode to probe for, so try them out.
     match ring::try_to_sleep() {
         Ok(None) => {}
         Ok(Some(lacks)) => return Err(Obstacle::NoOperations(vec![lacks])),
@@ -137,13 +139,13 @@ fn knows(flags: impl FnOnce(&mut io_uring::Builder) -> &mut io_uring::Builder) -
     !result.is_err_and(|error| error.raw_os_error() == Some(libc::EINVAL))
 }
 
-/// Why `io_uring_setup` answered `errno`.
+/// Determines why `io_uring_setup` failed with `errno`.
 fn verdict(errno: i32, sysctl: Option<u32>, seccomp: bool) -> Obstacle {
     match (errno, sysctl) {
         (libc::EPERM | libc::EACCES, Some(value)) if value > 0 => Obstacle::Sysctl(value),
         (libc::EPERM | libc::EACCES, _) if seccomp => Obstacle::Seccomp,
         (libc::EPERM | libc::EACCES, _) => Obstacle::Forbidden,
-        // Some filters answer as if the call did not exist.
+        // Some seccomp filters return `ENOSYS`, as if the system call did not exist.
         (libc::ENOSYS, _) if seccomp => Obstacle::Seccomp,
         (libc::ENOSYS, _) => Obstacle::NoSystemCall,
         (libc::EMFILE | libc::ENFILE | libc::ENOMEM, _) => Obstacle::Exhausted(errno),
@@ -151,7 +153,8 @@ fn verdict(errno: i32, sysctl: Option<u32>, seccomp: bool) -> Obstacle {
     }
 }
 
-/// `counts_rings`: the kernel counts the memory of rings themselves as locked.
+/// Checks that the memlock limit is sufficient. `counts_rings` is whether the kernel counts the rings
+/// themselves as locked memory.
 fn memlock_verdict(memlock: Memlock, cores: usize, counts_rings: bool) -> Result<(), Obstacle> {
     let Memlock { soft, hard, exempt } = memlock;
     let rings = if counts_rings && !exempt { cores as u64 * MEMLOCK_BYTES_PER_CORE } else { 0 };
@@ -159,7 +162,7 @@ fn memlock_verdict(memlock: Memlock, cores: usize, counts_rings: bool) -> Result
     if soft < needed { Err(Obstacle::Memlock { soft, hard, needed }) } else { Ok(()) }
 }
 
-/// Kernels before 5.12 and from 6.14 on do.
+/// Whether the kernel counts rings as locked memory, as those before 5.12 and from 6.14 on do.
 fn counts_rings(release: &str) -> bool {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(|number| number.parse::<u32>());
     match (numbers.next(), numbers.next()) {
@@ -168,7 +171,8 @@ fn counts_rings(release: &str) -> bool {
     }
 }
 
-/// Names of what is needed and not there. All but the last two are what glommio ends the process for.
+/// Returns the names of required opcodes that are unsupported. glommio exits the process if any but the last
+/// two is missing.
 fn missing(is_supported: impl Fn(u8) -> bool) -> Vec<&'static str> {
     let needed = [
         ("NOP", opcode::Nop::CODE),
@@ -203,24 +207,24 @@ fn sysctl() -> Option<u32> {
     fs::read_to_string("/proc/sys/kernel/io_uring_disabled").ok()?.trim().parse().ok()
 }
 
-/// Whether a seccomp filter is on this thread.
+/// Whether a seccomp filter applies to this thread.
 fn seccomp() -> bool {
     let status = fs::read_to_string("/proc/thread-self/status").unwrap_or_default();
     status.lines().any(|line| line.strip_prefix("Seccomp:").is_some_and(|mode| mode.trim() == "2"))
 }
 
-/// What glommio asks for, whether it uses it or not.
+/// The limit that glommio requires, whether or not it uses the memory.
 const MEMLOCK_BYTES_MIN: u64 = 512 << 10;
-/// The rings of a core: ours and glommio's three.
+/// Memory for a core's rings: ours and glommio's three.
 const MEMLOCK_BYTES_PER_CORE: u64 = 64 << 10;
-/// What glommio registers while a core is set up, one after the other.
+/// Memory that glommio registers during a core's setup. Counted once, since cores are set up one at a time.
 const MEMLOCK_BYTES_ONCE: u64 = 256 << 10;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The words for a refusal must name what to change.
+    /// Checks the diagnosis, and that its message names the remedy.
     fn check(errno: i32, sysctl: Option<u32>, seccomp: bool, expected: Obstacle, remedy: &str) {
         let found = verdict(errno, sysctl, seccomp);
         assert_eq!(found, expected);

@@ -1,9 +1,7 @@
-//! The ring machine: per core a glommio executor, and beside it an io_uring of our own for sockets and
-//! direct files.
+//! The io_uring runtime: each core has a glommio executor, plus our own ring for sockets and direct file I/O.
 //!
-//! glommio schedules, and nothing else. It does not see the traffic: its own rings interrupt the core for
-//! each completion, and its files may end up polling a device that cannot be polled. Nor does it sleep:
-//! see `pump`.
+//! glommio only schedules tasks. It does no I/O, because its rings interrupt the core for each completion and
+//! its files may end up polling a device that does not support polling. It never sleeps either; see `pump`.
 #![allow(unsafe_code)]
 
 mod arena;
@@ -45,22 +43,22 @@ use crate::mailbox::{Bell, Mailbox};
 use crate::seat::{Guarded, Seat};
 use crate::socket;
 
-/// A mailbox and the eventfd that wakes its core.
+/// Creates a mailbox and the eventfd that wakes its core.
 pub(crate) fn mailbox() -> io::Result<(Arc<Mailbox>, OwnedFd)> {
     let bell = Eventfd::new()?;
     let eventfd = bell.try_clone()?;
     Ok((Arc::new(Mailbox::new(Box::new(bell))), eventfd))
 }
 
-/// Whether a core could sleep in its ring here; else what this kernel lacks for it.
+/// Tests whether a core can sleep in its ring. Returns the missing kernel feature, if any.
 pub(crate) fn try_to_sleep() -> io::Result<Option<&'static str>> {
     let bell = Eventfd::new()?;
     let driver = Driver::new(bell.try_clone()?, 0)?;
-    // The second ring tells a bell that goes on being watched (Linux 5.13) from one that has to be watched anew.
+    // The second wakeup distinguishes a multishot poll (Linux 5.13) from one that must be re-armed.
     for _ in 0..2 {
         bell.ring();
         match driver.wait(Some(TRIAL)) {
-            // Linux 5.11.
+            // `IORING_ENTER_EXT_ARG` needs Linux 5.11.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => return Ok(Some("EXT_ARG")),
             waited => waited?,
         }
@@ -72,7 +70,7 @@ pub(crate) fn try_to_sleep() -> io::Result<Option<&'static str>> {
     Ok(None)
 }
 
-/// A core's thread from start to end.
+/// The body of a core's thread.
 pub(crate) fn run(
     seat: Seat,
     eventfd: OwnedFd,
@@ -102,16 +100,17 @@ pub(crate) fn run(
         };
         spawn_local_into(seat.guard(Box::pin(pumping)), queue).expect(QUEUE).await;
     });
-    // Order: tasks first, since they hold futures of the driver; then what they left under way.
+    // Order: drop the tasks first, since they hold the driver's futures; then wait for the transfers that
+    // they left in flight.
     drop(executor);
     clear_host();
     if let Err(error) = driver.outwait_transfers() {
-        tracing::error!(%error, core = seat.core, "writes under way at the end were not waited for");
+        tracing::error!(%error, core = seat.core, "failed to wait for in-flight writes at shutdown");
     }
 }
 
 fn set_up(seat: &Seat, bell: OwnedFd) -> io::Result<(LocalExecutor, Rc<Driver>)> {
-    // One core at a time: see `executor`.
+    // Set up one core at a time; see `executor`.
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let driver = Driver::new(bell, seat.plan.registered_bytes)?;
@@ -119,7 +118,7 @@ fn set_up(seat: &Seat, bell: OwnedFd) -> io::Result<(LocalExecutor, Rc<Driver>)>
     Ok((executor, driver))
 }
 
-/// glommio's queues of tasks, one per class.
+/// glommio's task queues, one per class.
 #[derive(Clone, Copy)]
 struct Queues {
     append: TaskQueueHandle,
@@ -183,7 +182,7 @@ impl Ring {
     }
 }
 
-const QUEUE: &str = "queues live as long as the executor";
+const QUEUE: &str = "task queues live as long as the executor";
 
 impl Host for Ring {
     fn core(&self) -> usize {
@@ -262,5 +261,5 @@ impl Host for Ring {
     }
 }
 
-/// Long enough for a bell that rings already.
+/// Timeout for the trial sleep; ample for an eventfd that is already signaled.
 const TRIAL: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! What a core has whatever it runs on: its number, its mailbox, helper threads, time.
+//! Per-core state common to both runtimes: the core's index, mailbox, helper threads and clock.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -25,27 +25,28 @@ use crate::sys;
 
 const CORES_A_HANDSHAKE_THREAD: usize = 4;
 
-/// Shared by all cores of a machine and by its handles.
+/// State shared by all cores of a runtime and by its handles.
 pub(crate) struct Shared {
     pub(crate) clock: Clock,
     pub(crate) mailboxes: Vec<Arc<Mailbox>>,
-    /// File work that blocks.
+    /// Threads for blocking file operations.
     pub(crate) files: Pool,
-    /// Long computing.
+    /// Threads for long computations.
     pub(crate) workers: Pool,
-    /// Short computing, at the priority of cores. So they are few.
+    /// Threads for short computations. They run at the same priority as cores, so there are few of them.
     pub(crate) handshakes: Pool,
     pub(crate) dirs: Vec<DataDir>,
-    /// Each open file of a data directory holds one, which is how they are counted.
+    /// Each open file in a data directory holds a clone, so the reference count tracks the number of open
+    /// files.
     pub(crate) files_open: Arc<()>,
     running: AtomicUsize,
     stopping: AtomicBool,
-    /// 1 + the core whose task panicked.
+    /// 1 + the index of the core whose task panicked; 0 if none did.
     panicked: AtomicUsize,
 }
 
 impl Shared {
-    /// `helpers`: the CPUs for threads that are no core, if cores are pinned.
+    /// `helper_cpus` is the CPU affinity for helper threads if cores are pinned, otherwise empty.
     pub(crate) fn new(mailboxes: Vec<Arc<Mailbox>>, dirs: Vec<DataDir>, helpers: Vec<usize>) -> Self {
         let cores = mailboxes.len();
         Self {
@@ -66,7 +67,7 @@ impl Shared {
         self.stopping.load(Ordering::Acquire)
     }
 
-    /// A core's main has returned; with the last one the machine stops.
+    /// Records that a core's main task has returned. The runtime stops after the last one.
     fn main_returned(&self) {
         if self.running.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.stop();
@@ -86,10 +87,10 @@ impl Shared {
     }
 }
 
-/// One core's own view.
+/// The state that one core owns.
 pub(crate) struct Seat {
     pub(crate) core: usize,
-    /// The CPU to stay on, if pinned.
+    /// The CPU that the core is pinned to, if any.
     pub(crate) cpu: Option<usize>,
     pub(crate) plan: CorePlan,
     pub(crate) shared: Arc<Shared>,
@@ -104,8 +105,8 @@ impl Seat {
         Self { core, cpu, plan, shared, random: Random::default(), scratch, received: RefCell::default() }
     }
 
-    /// Receives without waiting; true if the socket had no more than was taken. A caller without room
-    /// gets just what came, by way of the core's scratch memory.
+    /// Receives without blocking. Returns the number of bytes and whether the socket was drained. If `into`
+    /// has no spare capacity, reads into the core's scratch buffer and copies out only what arrived.
     pub(crate) fn receive(&self, stream: &impl AsFd, into: &mut BytesMut) -> io::Result<(usize, bool)> {
         let room = into.spare_capacity_mut().len();
         if room > 0 {
@@ -138,7 +139,7 @@ impl Seat {
         Box::pin(self.shared.handshakes.run(self.mailbox(), work))
     }
 
-    /// How many connections leave enough descriptors to files.
+    /// The maximum number of connections that leaves enough descriptors for files.
     pub(crate) fn connections_max(&self) -> usize {
         let files = Arc::strong_count(&self.shared.files_open) - 1;
         limits::connections_max(limits::open_files(), files, self.shared.mailboxes.len())
@@ -153,17 +154,17 @@ impl Seat {
         self.shared.files.run(self.mailbox(), work)
     }
 
-    /// A task whose panic stops the machine: a shard that has lost a task is in an unknown state.
+    /// Wraps a task so that its panic stops the runtime: a shard that has lost a task is in an unknown state.
     pub(crate) fn guard(self: &Rc<Self>, task: LocalFuture<'static, ()>) -> Guarded {
         Guarded { task, seat: self.clone() }
     }
 
-    /// Stops the machine if it is dropped by a panic of this thread.
+    /// Returns a guard that stops the runtime if it is dropped during a panic.
     pub(crate) fn alarm(&self) -> Alarm<'_> {
         Alarm(self)
     }
 
-    /// The task that is a core's main.
+    /// Wraps a core's main task.
     pub(crate) fn main(self: &Rc<Self>, main: LocalFuture<'static, ()>) -> Guarded {
         let shared = self.shared.clone();
         self.guard(Box::pin(async move {
@@ -175,7 +176,8 @@ impl Seat {
 
 pub(crate) struct Guarded {
     task: LocalFuture<'static, ()>,
-    /// Not what all cores share: they would all write to its count of owners, for every task.
+    /// Holds the core's context instead of `Shared`, whose reference count all cores would contend on for
+    /// every task.
     seat: Rc<Seat>,
 }
 
@@ -201,8 +203,8 @@ impl Drop for Alarm<'_> {
     }
 }
 
-/// Enough for the durable writes of the portable machine to overlap.
+/// Enough threads for the portable runtime's durable writes to overlap.
 const FILE_THREADS_MAX: usize = 16;
 
-/// What one receive may take for a caller that brought no room.
+/// The most that one receive returns to a caller without spare capacity.
 const SCRATCH_BYTES: usize = 64 * 1024;

@@ -1,4 +1,4 @@
-//! How sockets are made and tuned, the same on every machine.
+//! Socket creation and options, shared by both runtimes.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -9,7 +9,7 @@ use socket2::{Domain, Protocol, SockRef, Type};
 
 use crate::host::{Socket, Stream};
 
-/// A listening socket. `[::]` is every address: where there is no IPv6, every IPv4 address.
+/// Binds a listening socket. `[::]` means all addresses, and falls back to `0.0.0.0` if IPv6 is unavailable.
 pub(crate) fn bind(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
     match bind_exactly(address, backlog) {
         Err(error) if address.ip() == Ipv6Addr::UNSPECIFIED && error.kind() != io::ErrorKind::AddrInUse => {
@@ -19,12 +19,12 @@ pub(crate) fn bind(address: SocketAddr, backlog: i32) -> io::Result<TcpListener>
     }
 }
 
-/// Without SO_REUSEPORT: a second broker on the same port must fail loudly.
+/// Does not set `SO_REUSEPORT`, so that a second broker on the same port fails to start.
 fn bind_exactly(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
     let socket = stream_socket(address)?;
     socket.set_reuse_address(true)?;
     if address.is_ipv6() && address.ip().is_unspecified() {
-        // `[::]` also takes IPv4, as Kafka's does; where the kernel has no such mode, IPv6 alone.
+        // As in Kafka, `[::]` also accepts IPv4; without dual-stack support it is IPv6 only.
         let _ = socket.set_only_v6(false);
     }
     socket.bind(&address.into())?;
@@ -37,15 +37,15 @@ fn stream_socket(address: SocketAddr) -> io::Result<socket2::Socket> {
     socket2::Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))
 }
 
-/// A just accepted or connected stream with its two addresses. One that came by IPv4 has IPv4 addresses, also where the
-/// listener takes both.
+/// Pairs a new stream with its local and peer addresses. IPv4-mapped addresses from a dual-stack listener are
+/// converted to IPv4.
 pub(crate) fn named(stream: TcpStream, peer: SocketAddr) -> io::Result<Socket> {
     let plain = |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
     let local = plain(stream.local_addr()?);
     Ok(Socket { stream: Stream::Kernel(stream), peer: plain(peer), local })
 }
 
-/// What every connection wants: no waiting in the kernel, answers sent at once, dead peers noticed.
+/// Sets the options that every connection needs: non-blocking mode, `TCP_NODELAY` and keepalive.
 pub(crate) fn tune(stream: &TcpStream) -> io::Result<()> {
     stream.set_nonblocking(true)?;
     let socket = SockRef::from(stream);
@@ -53,7 +53,7 @@ pub(crate) fn tune(stream: &TcpStream) -> io::Result<()> {
     socket.set_keepalive(true)
 }
 
-/// The same connection once more, for another core to adopt.
+/// Duplicates a connection's descriptor, for another core to adopt.
 pub(crate) fn again(stream: &impl AsFd) -> io::Result<Socket> {
     let stream = TcpStream::from(stream.as_fd().try_clone_to_owned()?);
     let peer = stream.peer_addr()?;
@@ -66,7 +66,7 @@ pub(crate) fn peer_is_done(stream: &impl AsFd) -> bool {
 }
 
 pub(crate) fn shut(stream: &impl AsFd) {
-    // It fails only where the peer was quicker.
+    // This only fails if the peer has already disconnected.
     let _ = SockRef::from(stream).shutdown(Shutdown::Both);
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn is_try_again(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
 }
 
-/// Whether an accept failed because of that one connection, so that the next may succeed at once.
+/// Whether an `accept` error concerns only that one connection, so that the call can be retried immediately.
 pub(crate) fn is_peers_fault(error: &io::Error) -> bool {
     let transient = [
         libc::ECONNABORTED,
@@ -91,10 +91,11 @@ pub(crate) fn is_peers_fault(error: &io::Error) -> bool {
     error.raw_os_error().is_some_and(|errno| transient.contains(&errno))
 }
 
-/// What one write may send before the core's other tasks get their turn.
+/// How much one write may send before it yields to the core's other tasks.
 pub(crate) const TURN_BYTES: usize = 1 << 20;
 
-/// Begins a connection; true if it is not there yet: wait until the socket is writable.
+/// Starts connecting. The flag is true if the connection is still in progress; the caller must then wait
+/// until the socket is writable.
 pub(crate) fn dial(address: SocketAddr) -> io::Result<(socket2::Socket, bool)> {
     let socket = stream_socket(address)?;
     socket.set_nonblocking(true)?;

@@ -1,4 +1,5 @@
-//! The few system calls that no dependency offers safely. With `ring`, the only `unsafe` of this crate.
+//! The few system calls that no dependency wraps safely. This module and `ring` contain all of the crate's
+//! `unsafe` code.
 #![allow(unsafe_code)]
 
 use std::io::{self, IoSlice};
@@ -22,7 +23,8 @@ pub(crate) fn receive_slice(stream: &impl AsFd, into: &mut [u8]) -> io::Result<u
     Ok(rustix::net::recv(stream, into, flags)?.0)
 }
 
-/// While it is held, a socket counts as readable only with so many bytes, at its end, or when it has no room for more.
+/// A guard that raises `SO_RCVLOWAT`. While it is held, the socket is readable only when it has that many
+/// bytes, is at end of stream, or its receive buffer is full.
 pub(crate) struct LowWater<'a>(&'a TcpStream);
 
 impl<'a> LowWater<'a> {
@@ -34,7 +36,7 @@ impl<'a> LowWater<'a> {
 
 impl Drop for LowWater<'_> {
     fn drop(&mut self) {
-        // Small requests would never be heard of.
+        // If the mark cannot be reset, small requests would never be noticed, so close the connection.
         if set_low_water(self.0, 1).is_err() {
             crate::socket::shut(self.0);
         }
@@ -49,7 +51,8 @@ fn set_low_water(stream: &TcpStream, bytes: libc::c_int) -> io::Result<()> {
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Sends as much of the gather list from `at` as the socket takes without waiting, and moves `at`.
+/// Sends as much of the gather list as the socket accepts without blocking, starting at `cursor` and
+/// advancing it.
 pub(crate) fn send(stream: &impl AsFd, gather: &[Bytes], at: &mut Cursor) -> io::Result<usize> {
     let mut slices = [IoSlice::new(&[]); SLICES_MAX];
     let mut used = 0;
@@ -72,7 +75,7 @@ pub(crate) fn send(stream: &impl AsFd, gather: &[Bytes], at: &mut Cursor) -> io:
     Ok(sent)
 }
 
-/// Sends as much as the socket takes without waiting.
+/// Sends as much as the socket accepts without blocking.
 pub(crate) fn send_slices(stream: &impl AsFd, slices: &[IoSlice<'_>]) -> io::Result<usize> {
     SockRef::from(stream).send_vectored_with_flags(slices, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL)
 }
@@ -103,5 +106,5 @@ impl Cursor {
     }
 }
 
-/// Parts handed to the kernel in one call: enough for a full pipeline of responses. The kernel takes 1024.
+/// Maximum slices per system call: enough for a full pipeline of responses. The kernel's limit is 1024.
 const SLICES_MAX: usize = 256;

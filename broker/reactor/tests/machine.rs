@@ -1,5 +1,5 @@
-//! What every machine promises, checked on each kind that this computer can run.
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "a test may")]
+//! Tests the runtime's guarantees on every implementation that this host supports.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
 
 #[path = "machine/conn.rs"]
 mod conn;
@@ -22,7 +22,7 @@ use reactor::machine::Main;
 use reactor::{Kind, Pin, Plan, host, start};
 use storage::disk::{Class, Disk, LocalFuture};
 
-/// Runs `main` on every core of a machine of each kind.
+/// Runs `main` on every core, once for each kind of runtime.
 fn check<F>(cores: usize, main: impl Fn() -> F + Clone + Send + Sync + 'static)
 where
     F: Future<Output = ()> + 'static,
@@ -40,17 +40,17 @@ fn run(kind: Kind, cores: usize, main: Main) -> io::Result<()> {
     start(plan, main)?.join()
 }
 
-/// Every kind that runs here; says why if one does not.
+/// Returns the kinds of runtime that work on this host, and prints the reason if one does not.
 fn kinds() -> Vec<Kind> {
     let mut kinds = vec![Kind::Portable];
     match reactor::probe::io_uring(1) {
         Ok(_) => kinds.push(Kind::Ring),
-        Err(obstacle) => println!("not on Ring: {obstacle}"),
+        Err(obstacle) => println!("skipping Ring: {obstacle}"),
     }
     kinds
 }
 
-/// A data directory of one test. Under `target`, since `/tmp` may be memory.
+/// A test's data directory. It is under `target`, since `/tmp` may be a tmpfs.
 struct Folder(PathBuf);
 
 impl Folder {
@@ -69,7 +69,7 @@ impl Drop for Folder {
     }
 }
 
-/// Runs one ignored test of this file in a process of its own.
+/// Runs one ignored test of this binary in a child process.
 fn child(test: &str, variables: &[(&str, &str)]) -> std::process::Output {
     let mut command = std::process::Command::new(std::env::current_exe().unwrap());
     command.args(["--ignored", "--exact", "--nocapture", test]);
@@ -88,7 +88,7 @@ async fn sleep_ms(ms: u64) {
     host().sleep(Duration::from_millis(ms)).await;
 }
 
-/// Runs both on this core.
+/// Runs two futures as concurrent tasks on this core and waits for both.
 async fn both(first: impl Future<Output = ()> + 'static, second: impl Future<Output = ()> + 'static) {
     let done = Rc::new(tokio::sync::Semaphore::new(0));
     let tasks: [LocalFuture<'static, ()>; 2] = [Box::pin(first), Box::pin(second)];

@@ -1,4 +1,4 @@
-//! A client's connection: Kafka's protocol, and patience for each answer.
+//! A simulated client's connection: Kafka's protocol, with a timeout on each response.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -22,7 +22,7 @@ use protocol::primitives::Reader;
 use reactor::{Conn, host};
 use storage::disk::memory::Random;
 
-/// A client that hears nothing for so long tries again elsewhere, or later.
+/// After this long without a response, a client retries later or on another broker.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(3);
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
@@ -34,7 +34,7 @@ pub(crate) struct Client {
     next: i32,
 }
 
-/// What has a coordinator, by Kafka's numbers.
+/// The `key_type` of a FindCoordinator request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Coordinated {
     Group = 0,
@@ -48,8 +48,8 @@ impl Client {
         Ok(Self { conn, name: name.to_owned(), received, asked, next: 0 })
     }
 
-    /// Connects to whoever leads a partition, as one of the brokers knows it. Kafka: one that knows an older `epoch` than the client
-    /// is not believed (KIP-320).
+    /// Connects to a partition's leader, as reported by a random broker. Kafka: metadata with a leader epoch
+    /// older than the client's `epoch` is ignored (KIP-320).
     pub(crate) async fn connect_to_leader(
         brokers: &[SocketAddr],
         (topic, partition): (&str, i32),
@@ -95,21 +95,21 @@ impl Client {
         self.ask(METADATA, &request).await
     }
 
-    /// Further requests may follow before the answer is read.
+    /// Sends a request without waiting for its response, so that requests can be pipelined.
     pub(crate) async fn send<Q: Message>(&mut self, version: i16, request: &Q) -> io::Result<()> {
         let key = Q::KEY.and_then(ApiKey::from_i16).expect("only requests are sent");
         let correlation_id = self.next;
         self.next += 1;
         let head = RequestHead { key, version, correlation_id, client_id: Some(Cow::from(&self.name)) };
-        let frame = head.frame(request).expect("a request that can be said");
+        let frame = head.frame(request).expect("the request can be encoded");
         self.asked.push_back((correlation_id, version));
         within(PATIENCE, self.conn.write(&[frame])).await?
     }
 
-    /// The answer to the oldest request that has none.
+    /// Receives the response to the oldest request in flight.
     pub(crate) async fn receive<A: Message>(&mut self, patience: Duration) -> io::Result<A> {
-        let key = A::KEY.and_then(ApiKey::from_i16).expect("only answers are received");
-        let (correlation_id, version) = self.asked.pop_front().expect("something was asked");
+        let key = A::KEY.and_then(ApiKey::from_i16).expect("only responses are received");
+        let (correlation_id, version) = self.asked.pop_front().expect("a request is in flight");
         let frame = within(patience, self.read_frame()).await;
         if frame.is_err() && host().random().is_multiple_of(2) {
             // Left open, so that the end of the run can check that the response comes after all.
@@ -118,7 +118,7 @@ impl Client {
         let frame = frame??;
         let mut reader = Reader::new(&frame);
         let answers = decode_response_head(&mut reader, key, version).expect("a response header");
-        assert_eq!(answers, correlation_id, "answers come in the order of the requests");
+        assert_eq!(answers, correlation_id, "responses arrive in the order of the requests");
         Ok(A::decode(&mut reader, version).unwrap_or_else(|error| panic!("{}: {error}", A::NAME)))
     }
 
@@ -130,7 +130,7 @@ impl Client {
     async fn read_frame(&mut self) -> io::Result<BytesMut> {
         loop {
             if let Some(prefix) = self.received.first_chunk::<LENGTH_BYTES>() {
-                let bytes = frame_len(*prefix, ANSWER_BYTES_MAX).expect("a length that can be");
+                let bytes = frame_len(*prefix, ANSWER_BYTES_MAX).expect("a valid frame length");
                 if self.received.len() >= LENGTH_BYTES + bytes {
                     self.received.advance(LENGTH_BYTES);
                     return Ok(self.received.split_to(bytes));
@@ -144,21 +144,23 @@ impl Client {
     }
 }
 
-/// Where a broker says that another one is.
+/// Parses a broker address from a Metadata or FindCoordinator response.
 fn address(host: &str, port: i32) -> SocketAddr {
-    SocketAddr::new(host.parse().expect("brokers have no names here"), port as u16)
+    SocketAddr::new(host.parse().expect("simulated brokers advertise IP addresses"), port as u16)
 }
 
-/// An error that passes ends the connection; any other ends the run.
+/// Turns a retriable error code into an I/O error, which closes the connection. Any other error fails the
+/// run.
 pub(crate) fn passes(code: i16) -> io::Result<()> {
     match ErrorCode(code) {
         ErrorCode::NONE => Ok(()),
         error if error.is_retriable() => Err(io::Error::other(error.to_string())),
-        error => panic!("a client is refused: {error}"),
+        error => panic!("a client request failed with a non-retriable error: {error}"),
     }
 }
 
-/// Clients work in bursts. Faults are timed by steps, so they meet the bursts, and the seconds that a failover takes cost little.
+/// Pauses at random, so that clients work in bursts. Faults are scheduled by step count, so they hit the
+/// bursts, and the seconds that a failover takes cost few steps.
 pub(crate) async fn rest(random: &mut Random, one_in: u64) {
     if random.one_in(one_in) {
         host().sleep(Duration::from_millis(random.below(2000))).await;
@@ -169,7 +171,7 @@ const FIND_COORDINATOR: i16 = 3;
 const METADATA: i16 = 9;
 const READ_BYTES: usize = 16 << 10;
 
-/// What comes of it, unless it takes too long.
+/// Runs `work` with a timeout.
 pub(crate) async fn within<T>(patience: Duration, work: impl Future<Output = T>) -> io::Result<T> {
     let (mut work, mut over) = (pin!(work), host().sleep(patience));
     poll_fn(|context| {

@@ -1,4 +1,4 @@
-//! Everybody who uses the brokers of a run, and what they find in the end.
+//! All clients of a simulation run, and the final checks of what they can read.
 
 use std::cell::Cell;
 use std::io;
@@ -37,16 +37,16 @@ pub(crate) struct Clients {
     brokers: Rc<[SocketAddr]>,
     partitions: i32,
     history: Rc<History>,
-    /// Producers that never write twice, each with its partition.
+    /// The idempotent producers, as (partition, producer number).
     idempotent: Vec<(i32, u32)>,
     ledger: Rc<Ledger>,
-    /// How many write in transactions.
+    /// The number of transactional producers.
     transactional: u32,
     events: Option<Rc<Events>>,
     users: Option<Rc<Users>>,
-    /// They begin nothing new.
+    /// Once set, clients start no new work.
     is_over: Rc<Cell<bool>>,
-    /// How many have not ended.
+    /// The number of client tasks that are still running.
     busy: Rc<Cell<usize>>,
 }
 
@@ -68,15 +68,16 @@ impl Clients {
         }
     }
 
-    /// Asks whoever decides until the topics are there.
+    /// Creates the topics, retrying until they exist.
     pub(crate) fn create_topics(&self, from: SocketAddr, replicas: i16, settings: &[(&str, &str)]) {
         for name in [LEDGER, TOPIC] {
             self.spawn(create_topic(from, topic(name, self.partitions, replicas, settings)));
         }
-        assert!(self.are_done_within(PATIENCE), "no topic can be created");
+        assert!(self.are_done_within(PATIENCE), "timed out creating the topics");
     }
 
-    /// Topics with three replicas that are truncated, compacted, or written once and then left alone.
+    /// Creates topics with three replicas whose records are deleted, compacted, or written only once, and
+    /// starts their writers.
     pub(crate) fn begin_cleaned_topics(&mut self, from: SocketAddr, random: &mut Random) {
         let min_isr = ("min.insync.replicas", ["1", "2"][random.below(2) as usize]);
         let small = [min_isr, ("segment.ms", "1000"), ("file.delete.delay.ms", "1000")];
@@ -179,16 +180,16 @@ impl Clients {
         }));
     }
 
-    /// Has a client do something, while no other one is at work.
+    /// Runs a client task to completion. No other client may be running.
     pub(crate) fn wait_for<T: 'static>(&self, what: &str, work: impl Future<Output = T> + 'static) -> T {
         let done = Rc::new(Cell::new(None));
         let result = done.clone();
         self.spawn(async move { result.set(Some(work.await)) });
-        assert!(self.are_done_within(PATIENCE), "in vain a client waits for {what}");
-        done.take().expect("it is done")
+        assert!(self.are_done_within(PATIENCE), "a client timed out waiting for {what}");
+        done.take().expect("the task has finished")
     }
 
-    /// One record for the topic's first partition, with `acks=0`. It may be lost on the way.
+    /// Sends one record to the topic's first partition with `acks=0`. The record may be lost.
     pub(crate) fn send_unacknowledged(&self, broker: SocketAddr, topic: &'static str, value: Vec<u8>) {
         self.spawn(async move {
             let mut batch = BatchBuilder::new(BatchHeader::default());
@@ -211,7 +212,7 @@ impl Clients {
         });
     }
 
-    /// They finish what they have begun.
+    /// Makes the clients stop once their work in flight is complete.
     pub(crate) fn finish(&self) {
         self.is_over.set(true);
     }
@@ -224,7 +225,7 @@ impl Clients {
         self.world.run_until(patience, || self.are_done())
     }
 
-    /// `since_epoch`: of the topic's last unclean election.
+    /// Checks the `events` topic. `since_epoch` is the leader epoch of its last unclean election.
     pub(crate) fn check_events(&self, since_epoch: i32) {
         let Some(events) = &self.events else { return };
         let brokers = self.brokers.clone();
@@ -234,7 +235,7 @@ impl Clients {
         );
     }
 
-    /// On every replica, since each compacts by itself.
+    /// Checks the `users` topic on every replica, since each compacts independently.
     pub(crate) fn check_users(&self, end_offset: i64, since_epoch: i32) {
         let Some(users) = &self.users else { return };
         for &broker in self.brokers.iter() {
@@ -243,7 +244,7 @@ impl Clients {
         }
     }
 
-    /// Reads every log from one of the brokers, and compares it with all that was ever said.
+    /// Reads every log from the given broker and compares it with everything that clients have observed.
     pub(crate) fn check(&self, from: SocketAddr) {
         for partition in 0..self.partitions {
             let history = self.history.clone();
@@ -296,7 +297,7 @@ pub(crate) async fn create_topic(from: SocketAddr, topic: CreatableTopic) {
             client.ask::<_, CreateTopicsResponse>(CREATE_TOPICS, &request).await
         };
         let answer = asked.await;
-        tracing::debug!(?answer, "a topic is asked for");
+        tracing::debug!(?answer, "CreateTopics completed");
         if answer.is_ok_and(|answer| [0, TOPIC_ALREADY_EXISTS].contains(&answer.topics[0].error_code)) {
             return;
         }
@@ -304,7 +305,7 @@ pub(crate) async fn create_topic(from: SocketAddr, topic: CreatableTopic) {
     }
 }
 
-/// From the first record to the last that anybody was told of.
+/// Reads a partition from its first record to the highest end offset that any client has observed.
 async fn read_all(from: SocketAddr, partition: i32, history: &History) -> io::Result<Vec<Value>> {
     let mut client = Client::connect(from, "reader").await?;
     let mut log = fetch(&mut client, history, (TOPIC, partition), 0, 0).await?;
@@ -318,7 +319,7 @@ pub(crate) async fn until_done<T>(mut attempt: impl AsyncFnMut() -> io::Result<T
     loop {
         match attempt().await {
             Ok(done) => return done,
-            Err(error) => tracing::debug!(%error, "tries again"),
+            Err(error) => tracing::debug!(%error, "retrying"),
         }
         host().sleep(Duration::from_millis(300)).await;
     }

@@ -1,4 +1,4 @@
-//! A reader of committed records, who leaves out what was aborted the way that Kafka's clients do.
+//! A `read_committed` consumer that filters out aborted transactions as Kafka's clients do.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -17,7 +17,7 @@ pub(crate) struct CommittedReader {
     history: Rc<History>,
     ledger: Rc<Ledger>,
     position: i64,
-    /// Records that it was shown.
+    /// The number of committed records read so far.
     count: usize,
     stable: i64,
 }
@@ -27,18 +27,18 @@ impl CommittedReader {
         Self { partition, history, ledger, position: 0, count: 0, stable: 0 }
     }
 
-    /// One fetch. Says the high watermark.
+    /// Sends one fetch and returns the high watermark.
     pub(crate) async fn read(&mut self, client: &mut Client, patience_ms: i32) -> io::Result<i64> {
         let request = fetch_request((LEDGER, self.partition), self.position, patience_ms);
         let request = FetchRequest { isolation_level: 1, ..request };
         let found = fetch_partition(client, &self.history, &request).await?;
         let stable = found.last_stable_offset;
-        assert!(stable >= self.stable || !self.history.ends_stay, "{stable} is stable after {}", self.stable);
+        assert!(stable >= self.stable || !self.history.ends_stay, "the last stable offset fell to {stable} from {}", self.stable);
         self.stable = stable;
         let (mut ahead, mut aborted) = (found.aborted_transactions.unwrap_or_default(), BTreeSet::new());
         for batch in batches(found.records.as_deref().unwrap_or_default()).map_while(Result::ok) {
-            assert_eq!(batch.base_offset(), self.position, "a reader is shown a gap");
-            assert!(batch.next_offset() <= stable, "a reader is shown what is not stable");
+            assert_eq!(batch.base_offset(), self.position, "a read_committed fetch returned an offset gap");
+            assert!(batch.next_offset() <= stable, "a read_committed fetch returned records above the last stable offset");
             self.position = batch.next_offset();
             let begun = ahead.extract_if(.., |it| it.first_offset <= batch.last_offset());
             aborted.extend(begun.map(|it| it.producer_id));
@@ -54,7 +54,7 @@ impl CommittedReader {
         Ok(found.high_watermark)
     }
 
-    /// Never returns while a transaction hangs.
+    /// Reads to the end of the partition. Does not return while a transaction is still open.
     pub(crate) async fn read_all(&mut self, client: &mut Client) -> io::Result<()> {
         let mut patience_ms = 0;
         while self.read(client, patience_ms).await?.max(self.ledger.end(self.partition)) > self.position {

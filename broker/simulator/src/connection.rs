@@ -1,4 +1,4 @@
-//! Sockets of the simulated network, as the reactor's traits want them.
+//! The reactor's `Listener` and `Conn` traits, implemented on the simulated network.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -48,7 +48,7 @@ impl Drop for Listened {
     }
 }
 
-/// Waits as long as a kernel does.
+/// Connects, retrying with exponential backoff as a kernel does.
 pub(crate) async fn connect(
     world: World,
     process: u64,
@@ -69,7 +69,7 @@ pub(crate) async fn connect(
     Err(ErrorKind::TimedOut.into())
 }
 
-/// One end of a connection, open as long as this lives.
+/// One end of a connection. Dropping it closes that end.
 pub(crate) struct Connected {
     world: World,
     end: u64,
@@ -105,7 +105,7 @@ impl Connected {
         }
     }
 
-    /// Sends some of it, in pieces of any size.
+    /// Sends as much of `rest` as the peer's window allows, in packets of random size.
     fn poll_write(&self, context: &Context<'_>, rest: &mut Bytes) -> Poll<io::Result<()>> {
         let mut network = self.world.network();
         match network.end(self.end).map(|end| end.state) {

@@ -1,4 +1,4 @@
-//! A consumer that reads a partition in order, and has its group remember where it is.
+//! A consumer that reads a partition in order and commits its position to its group.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -34,12 +34,12 @@ pub(crate) struct Consumer {
     pub(crate) is_over: Rc<Cell<bool>>,
 }
 
-/// What its group may remember.
+/// The offsets that the group may validly return as committed.
 #[derive(Default)]
 struct Committed {
-    /// What it last said, one way or the other.
+    /// The last offset that the coordinator acknowledged or returned.
     last: i64,
-    /// What it was asked to and did not answer. Such a request may be on its way for long.
+    /// Offsets whose commit was sent but not acknowledged. Such a request may take effect much later.
     unanswered: BTreeSet<i64>,
     /// [`coordinator_epochs`] when `last` was read.
     epochs: i32,
@@ -53,7 +53,7 @@ impl Consumer {
     pub(crate) async fn run(mut self) {
         let mut committed = Committed::default();
         while !self.is_over.get() {
-            // Whatever broke, it goes on from what the group remembers.
+            // After any failure, resume from the group's committed offset.
             let consumed = self.consume(&mut committed).await;
             tracing::debug!(consumer = self.number, ?consumed);
             host().sleep(Duration::from_millis(self.random.below(1000))).await;
@@ -84,7 +84,7 @@ impl Consumer {
     }
 
     async fn remembered(&self, client: &mut Client, committed: &mut Committed) -> io::Result<i64> {
-        // Kafka: a coordinator that has not heard of its successor serves the offsets that it had.
+        // Kafka: a coordinator that does not yet know that it was replaced serves stale offsets.
         if coordinator_epochs(client).await? < committed.epochs {
             return Err(io::Error::other("the coordinator's metadata is stale"));
         }
@@ -93,7 +93,7 @@ impl Consumer {
         let is_known = found == committed.last || committed.unanswered.contains(&found);
         assert!(
             is_known,
-            "{} remembers {found}, not {} nor any of {:?}",
+            "{} has committed offset {found}, expected {} or one of {:?}",
             self.group(),
             committed.last,
             committed.unanswered
@@ -115,7 +115,7 @@ impl Consumer {
     }
 }
 
-/// The sum of the leader epochs of `__consumer_offsets`, as a broker knows them: it rises with every election.
+/// The sum of the leader epochs of `__consumer_offsets` in a broker's metadata. It rises with every election.
 async fn coordinator_epochs(client: &mut Client) -> io::Result<i32> {
     let response = client.metadata("__consumer_offsets").await?;
     Ok(response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.leader_epoch).sum())
@@ -135,7 +135,7 @@ pub(crate) fn commit_request(
     OffsetCommitRequest { group_id: group.to_owned(), topics: vec![topic], ..Default::default() }
 }
 
-/// What a group remembers, once no transaction is about to change it.
+/// Fetches a group's committed offset with `require_stable`, so no open transaction can still change it.
 pub(crate) async fn stable_offset(
     client: &mut Client,
     group: &str,
@@ -152,7 +152,7 @@ pub(crate) async fn stable_offset(
     Ok(partition.committed_offset)
 }
 
-/// What lies from an offset on, without a gap.
+/// Fetches the records at and after offset `from`, and checks that they have no gap.
 pub(crate) async fn fetch(
     client: &mut Client,
     history: &History,
@@ -167,7 +167,7 @@ pub(crate) async fn fetch(
     let mut read = Vec::new();
     for batch in batches(found.records.as_deref().unwrap_or_default()).map_while(Result::ok) {
         for (offset, value) in values(&batch).filter(|(offset, _)| *offset >= from) {
-            assert_eq!(offset, from + read.len() as i64, "a consumer is shown a gap");
+            assert_eq!(offset, from + read.len() as i64, "a fetch returned an offset gap");
             history.learn(partition, offset, value);
             read.push(value);
         }
@@ -193,7 +193,7 @@ pub(crate) fn fetch_request(
     }
 }
 
-/// The answer for the one partition that is asked for, checked for what holds whoever reads.
+/// Fetches the request's single partition and checks the invariants that hold at every isolation level.
 pub(crate) async fn fetch_partition(
     client: &mut Client,
     history: &History,
@@ -201,18 +201,18 @@ pub(crate) async fn fetch_partition(
 ) -> io::Result<PartitionData> {
     let found = fetch_once(client, request).await?;
     passes(found.error_code)?;
-    assert!(found.last_stable_offset <= found.high_watermark, "more is stable than all have");
-    // The last one may be cut off.
+    assert!(found.last_stable_offset <= found.high_watermark, "the last stable offset is above the high watermark");
+    // The last batch may be truncated.
     for batch in batches(found.records.as_deref().unwrap_or_default()).map_while(Result::ok) {
-        batch.verify_crc().expect("records are as they were sent");
-        assert!(batch.next_offset() <= found.high_watermark, "a consumer is shown what not all have");
+        batch.verify_crc().expect("the batch has a valid CRC");
+        assert!(batch.next_offset() <= found.high_watermark, "a fetch returned records above the high watermark");
         let place = (&*request.topics[0].topic, found.partition_index);
         history.learn_batch(place, batch.base_offset(), batch.leader_epoch(), batch.crc());
     }
     Ok(found)
 }
 
-/// The response for the one partition of the request, whatever its error.
+/// Returns the response for the request's single partition, without checking the partition's error code.
 pub(crate) async fn fetch_once(client: &mut Client, request: &FetchRequest) -> io::Result<PartitionData> {
     client.send(FETCH, request).await?;
     let timeout = PATIENCE + Duration::from_millis(request.max_wait_ms.unsigned_abs().into());
@@ -221,10 +221,10 @@ pub(crate) async fn fetch_once(client: &mut Client, request: &FetchRequest) -> i
     Ok(response.responses[0].partitions.remove(0))
 }
 
-/// Each with its offset.
+/// The batch's record values, each with its offset.
 pub(crate) fn values(batch: &BatchView<'_>) -> impl Iterator<Item = (i64, Value)> {
     records(batch.records_bytes(), batch.count()).map(|record| {
-        let record = record.expect("a whole record");
+        let record = record.expect("a complete record");
         (batch.offset_of(&record), Value::from_bytes(record.value.expect("a value")))
     })
 }

@@ -1,7 +1,8 @@
-//! A controller for a cluster of simulated brokers: one node that decides, with what it has said to brokers as its only duty.
+//! A stand-in for the KRaft controller quorum: a single node that serves the simulated brokers.
 //!
-//! What a single broker's controller decides, too, the same machine decides here. Sessions, elections after a loss and sets in sync
-//! are done the way that Apache Kafka's controllers do them, without eligible leader replicas.
+//! Commands that a standalone broker also handles are decided by the same state machine. Broker sessions,
+//! failover elections and ISR changes behave as in Apache Kafka's controllers, without eligible leader
+//! replicas.
 
 mod elections;
 mod operator;
@@ -40,20 +41,20 @@ const SESSION: Duration = Duration::from_secs(3);
 
 pub(crate) struct Controller {
     machine: Machine,
-    /// Of the quorum; each restart raises it.
+    /// The quorum's leader epoch. Each restart raises it.
     epoch: i32,
     snapshot: Option<Snapshot>,
-    /// The metadata log behind the snapshot.
+    /// The metadata log after the snapshot.
     batches: Vec<Batch>,
     end_offset: i64,
     sessions: BTreeMap<i32, Session>,
-    /// By broker: the offset of the last record that took replicas from it.
+    /// Per broker, the offset of the last record that removed replicas from it.
     removals: BTreeMap<i32, i64>,
-    /// By topic: the leader epoch that its last unclean election began.
+    /// Per topic, the leader epoch that its last unclean election started.
     unclean_epochs: BTreeMap<String, i32>,
     /// Fetches that wait for the log to grow.
     waiting: Vec<Waker>,
-    /// How many requests came in a client's name.
+    /// The number of forwarded client requests received.
     pub(crate) envelopes: usize,
     /// Kafka 3.x: a broker that registers again before it is fenced keeps its leaderships and their epochs.
     /// Fencing then comes a second late, so that a broker which restarts at once gets there first.
@@ -66,17 +67,18 @@ struct Batch {
     bytes: Bytes,
 }
 
-/// What heartbeats have said of a broker.
+/// A broker's session, as updated by its heartbeats.
 #[derive(Clone, Copy, Default)]
 struct Session {
     heard_ns: u64,
     metadata_offset: i64,
-    /// All others have to know what is in the log up to here before it is let go.
+    /// In a controlled shutdown, the metadata offset that all other brokers must reach before this one may
+    /// stop.
     leaves_at: Option<i64>,
 }
 
 impl Controller {
-    /// Starts one that is there for as long as its process lives.
+    /// Starts a controller, which serves until its process is killed.
     pub(crate) fn start(world: &World) -> (Rc<Process>, Rc<RefCell<Self>>) {
         let settings = Settings {
             node_id: NODE_ID,
@@ -107,7 +109,8 @@ impl Controller {
         (process, this)
     }
 
-    /// A new process in a new epoch. Kafka: a controller that takes over gives every broker a whole session.
+    /// Starts a new process in a new epoch. Kafka: a controller that takes over gives every broker a full
+    /// session timeout.
     pub(crate) fn restart(this: &Rc<RefCell<Self>>, world: &World) -> Rc<Process> {
         let mut controller = this.borrow_mut();
         controller.epoch += 1;
@@ -122,7 +125,7 @@ impl Controller {
         self.machine.image()
     }
 
-    /// One batch. There is nobody else to ask, so it counts at once.
+    /// Appends the records as one batch. With a quorum of one, they are committed at once.
     pub(crate) fn append(&mut self, records: Vec<MetadataRecord>) {
         if records.is_empty() {
             return;
@@ -170,7 +173,7 @@ impl Controller {
         }
         let command = cluster::controller::RegisterBroker { epoch: self.end_offset, ..command };
         let Reply::RegisterBroker(registered) = self.decide(Command::RegisterBroker(command)) else {
-            unreachable!("a reply to the command")
+            unreachable!("the reply matches the command")
         };
         match registered {
             Ok(broker_epoch) => {
@@ -184,7 +187,7 @@ impl Controller {
         }
     }
 
-    /// Whether the broker is the one that registered last.
+    /// Whether `epoch` is the epoch of the broker's latest registration.
     fn knows(&self, broker: i32, epoch: i64) -> bool {
         self.machine.image().brokers.get(&broker).is_some_and(|it| it.epoch == epoch)
     }
@@ -215,7 +218,7 @@ impl Controller {
         }
     }
 
-    /// Everybody who serves knows that it leads nothing any more.
+    /// Whether all other active brokers have applied the records that moved this broker's leaderships away.
     fn may_go(&self, id: i32) -> bool {
         let Some(leaves_at) = self.sessions.get(&id).and_then(|it| it.leaves_at) else { return false };
         let others = self.machine.image().brokers.values().filter(|it| it.id != id && it.is_active());

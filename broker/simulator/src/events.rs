@@ -1,4 +1,5 @@
-//! A topic whose start moves: by DeleteRecords, mostly into the middle of a batch, and in some runs by retention.
+//! A topic whose log start offset advances: by DeleteRecords, mostly into the middle of a batch, and in some
+//! runs by retention.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -21,8 +22,8 @@ use crate::leader_client::{ACKS_ALL, LeaderClient, Record};
 
 pub(crate) const EVENTS: &str = "events";
 
-/// What its writer was told. Each fact has the leader epoch in which it was acknowledged: an unclean election voids
-/// those of earlier epochs.
+/// What was acknowledged to the topic's writer. Each entry has the leader epoch of its acknowledgement: an
+/// unclean election voids those of earlier epochs.
 #[derive(Default)]
 pub(crate) struct Events {
     pub(crate) has_retention: bool,
@@ -33,7 +34,7 @@ pub(crate) struct Events {
     requested_before: Cell<i64>,
 }
 
-/// What a consumer finds.
+/// The topic's contents as a consumer reads them.
 pub(crate) struct EventLog {
     start_offset: i64,
     records: BTreeMap<i64, Value>,
@@ -86,7 +87,8 @@ impl Events {
         }
     }
 
-    /// Deleted records stay deleted, and no others are missing. `since_epoch`: of the last unclean election.
+    /// Checks that deleted records stay deleted and no others are missing. `since_epoch` is the leader epoch
+    /// of the last unclean election.
     pub(crate) fn check(&self, log: &EventLog, since_epoch: i32) {
         let (start_offset, (deleted_before, epoch)) = (log.start_offset, self.deleted_before.get());
         assert!(
@@ -105,7 +107,7 @@ impl Events {
 }
 
 impl EventLog {
-    /// From the leader's log start offset to its high watermark.
+    /// Reads from the leader's log start offset to its high watermark.
     pub(crate) async fn read(brokers: &[SocketAddr]) -> io::Result<Self> {
         let mut client = Client::connect_to_leader(brokers, (EVENTS, 0), &mut 0, "reader").await?;
         let partitions = vec![ListOffsetsPartition { timestamp: EARLIEST, ..Default::default() }];
@@ -118,7 +120,7 @@ impl EventLog {
         let mut position = log.start_offset;
         loop {
             let found = fetch_once(&mut client, &fetch_request((EVENTS, 0), position, 0)).await?;
-            // Retention may have moved the start meanwhile.
+            // Retention may have advanced the log start offset in the meantime.
             if found.error_code != 0 {
                 return Err(io::Error::other(format!("error {} at offset {position}", found.error_code)));
             }

@@ -1,9 +1,9 @@
-//! What clients were told, and what therefore has to stay so. Whoever hears something else ends the run.
+//! Everything that clients have observed. An observation that contradicts an earlier one fails the run.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-/// A record's value, which nobody writes twice on purpose: who wrote it, and the how manieth it was.
+/// A record's unique value: the producer that wrote it and its sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Value {
     pub(crate) producer: u32,
@@ -16,7 +16,7 @@ impl Value {
     }
 
     pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
-        let word = |at: usize| u32::from_be_bytes(*bytes[at..].first_chunk().expect("a value of ours"));
+        let word = |at: usize| u32::from_be_bytes(*bytes[at..].first_chunk().expect("a value written by a simulated producer"));
         Self { producer: word(0), number: word(4) }
     }
 }
@@ -26,21 +26,21 @@ type Batches = BTreeMap<i64, (i32, u32)>;
 
 #[derive(Default)]
 pub(crate) struct History {
-    /// By topic and partition, whichever replica showed them.
+    /// Batches by topic and partition, from whichever replica returned them.
     batches: RefCell<BTreeMap<(String, i32), Batches>>,
-    /// Members of the group, by partition and epoch.
+    /// The group member that owns each (partition, epoch).
     owners: RefCell<BTreeMap<(i32, i32), String>>,
-    /// By partition.
+    /// Observed records by partition.
     told: RefCell<BTreeMap<i32, Told>>,
-    /// A log's end as consumers see it never falls back. Kafka: a new leader may know it a little later.
+    /// Whether the high watermark must never decrease. Kafka: in a cluster, a new leader's may lag briefly.
     pub(crate) ends_stay: bool,
 }
 
 #[derive(Default)]
 struct Told {
-    /// Somebody was told that this lies there.
+    /// The records that were acknowledged or fetched, by offset.
     at: BTreeMap<i64, Value>,
-    /// The highest end that follows from what somebody was told.
+    /// The highest end offset implied by any observation.
     end: i64,
 }
 
@@ -53,7 +53,7 @@ impl History {
         Self::default()
     }
 
-    /// A record lies at an offset, says the broker.
+    /// Records that a broker acknowledged or returned `value` at `offset`.
     pub(crate) fn learn(&self, partition: i32, offset: i64, value: Value) {
         let mut all = self.told.borrow_mut();
         let told = all.entry(partition).or_default();
@@ -62,7 +62,8 @@ impl History {
         assert_eq!(known, value, "partition {partition} has another record at {offset} than it had");
     }
 
-    /// A replica shows a batch: all have the same one, and leader epochs rise with the offsets.
+    /// Records a fetched batch. Checks that all replicas have the same one and that leader epochs rise with
+    /// the offsets.
     pub(crate) fn learn_batch(&self, (topic, partition): (&str, i32), offset: i64, epoch: i32, crc: u32) {
         let mut all = self.batches.borrow_mut();
         let batches = all.entry((topic.to_owned(), partition)).or_default();
@@ -78,12 +79,13 @@ impl History {
         assert_eq!(known, member, "partition {partition} has two owners in epoch {epoch}");
     }
 
-    /// What no later answer may fall behind.
+    /// The highest observed end offset. No later response may report less.
     pub(crate) fn end(&self, partition: i32) -> i64 {
         self.told.borrow().get(&partition).map_or(0, |told| told.end)
     }
 
-    /// A partition ends there, says the broker. `known`: its end when it was asked.
+    /// Records a high watermark from a response. `known` is the end offset observed before the request was
+    /// sent.
     pub(crate) fn learn_end(&self, partition: i32, end: i64, known: i64) {
         assert!(
             end >= known || !self.ends_stay,
@@ -94,7 +96,8 @@ impl History {
         told.end = told.end.max(end);
     }
 
-    /// Compares a whole log with all that was ever said of it. `idempotent`: producers that never write twice.
+    /// Compares a complete log with all observations of it. The `idempotent` producers must have no gaps or
+    /// duplicates.
     pub(crate) fn check(&self, partition: i32, log: &[Value], idempotent: &[u32]) {
         let all = self.told.borrow();
         let empty = Told::default();

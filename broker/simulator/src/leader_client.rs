@@ -16,7 +16,7 @@ use crate::producer::produce_request;
 pub(crate) struct LeaderClient {
     brokers: Rc<[SocketAddr]>,
     topic: &'static str,
-    /// The leader that it talks to leads in this epoch or a later one.
+    /// A lower bound for the epoch of the leader that the client is connected to.
     pub(crate) leader_epoch: i32,
     client: Option<Client>,
 }
@@ -29,12 +29,13 @@ const PRODUCE: i16 = 9;
 const BACKOFF: Duration = Duration::from_millis(300);
 
 impl LeaderClient {
-    /// For partition 0 of the topic.
+    /// Creates a client for partition 0 of the topic.
     pub(crate) fn new(brokers: Rc<[SocketAddr]>, topic: &'static str) -> Self {
         Self { brokers, topic, leader_epoch: 0, client: None }
     }
 
-    /// The batch's base offset. None: it may or may not be written, now or later.
+    /// Returns the batch's base offset, or `None` if the outcome is unknown: the batch may still be written
+    /// later.
     pub(crate) async fn produce(&mut self, records: &[Record], acks: i16) -> Option<i64> {
         let mut batch = BatchBuilder::new(BatchHeader::default());
         for (key, value) in records {
@@ -46,7 +47,7 @@ impl LeaderClient {
         Some(response.responses[0].partition_responses[0].base_offset)
     }
 
-    /// None after a timeout or a retriable error; any other error ends the run.
+    /// Returns `None` after a timeout or a retriable error. Any other error fails the run.
     pub(crate) async fn send<Q: Message, A: Message>(
         &mut self,
         version: i16,

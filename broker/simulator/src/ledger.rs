@@ -1,4 +1,4 @@
-//! What producers did in transactions, and what therefore a reader of committed records may see.
+//! The transactions that producers ran, and the checks of what `read_committed` consumers may see.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ pub(crate) const LEDGER: &str = "ledger";
 #[derive(Default)]
 pub(crate) struct Ledger {
     transactions: RefCell<BTreeMap<Value, Transaction>>,
-    /// By partition: the most that any reader was shown, from the beginning.
+    /// Per partition, the longest sequence of committed records that any consumer has read from the start.
     shown: RefCell<BTreeMap<i32, Vec<Entry>>>,
 }
 
@@ -21,17 +21,18 @@ pub(crate) type Entry = (i64, Value);
 #[derive(Default)]
 struct Transaction {
     fate: Fate,
-    /// Partition and offset of what was acknowledged. A commit is asked for only when everything is.
+    /// Partition and offset of each acknowledged record. A commit is requested only after all are
+    /// acknowledged.
     records: Vec<(i32, i64)>,
 }
 
-/// As far as its producer knows.
+/// A transaction's outcome, as far as its producer knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// Open, given up or aborted.
+    /// Open, abandoned or aborted.
     #[default]
     NotCommitted,
-    /// A commit was asked for.
+    /// A commit was requested but not acknowledged.
     Unknown,
     Committed,
 }
@@ -45,38 +46,38 @@ impl Ledger {
         self.transactions.borrow_mut().entry(transaction).or_default().fate = fate;
     }
 
-    /// Behind the last record that was acknowledged.
+    /// The offset after the last acknowledged record.
     pub(crate) fn end(&self, partition: i32) -> i64 {
         let transactions = self.transactions.borrow();
         let records = transactions.values().flat_map(|it| &it.records);
         records.filter(|(of, _)| *of == partition).map(|(_, offset)| offset + 1).max().unwrap_or(0)
     }
 
-    /// A reader who was shown `count` records of a partition is shown one more.
+    /// Checks and records the next record of a consumer that has read `count` records of the partition.
     pub(crate) fn learn_shown(&self, partition: i32, count: usize, entry: Entry) {
         let (offset, value) = entry;
         let transactions = self.transactions.borrow();
         let transaction = transactions.get(&value).filter(|it| it.fate != Fate::NotCommitted);
-        let Some(transaction) = transaction else { panic!("{value:?} is shown, and nobody committed it") };
-        assert!(transaction.records.contains(&(partition, offset)), "{value:?} is there twice, at {offset}");
+        let Some(transaction) = transaction else { panic!("{value:?} was read but never committed") };
+        assert!(transaction.records.contains(&(partition, offset)), "{value:?} is duplicated at offset {offset}");
         let mut shown = self.shown.borrow_mut();
         let shown = shown.entry(partition).or_default();
         if count == shown.len() {
             let before = shown.iter().rfind(|(_, it)| it.producer == value.producer);
-            assert!(before.is_none_or(|(_, before)| *before <= value), "{value:?} is behind {before:?}");
+            assert!(before.is_none_or(|(_, before)| *before <= value), "{value:?} is out of order: it follows {before:?}");
             shown.push(entry);
         }
-        assert_eq!(shown[count], entry, "readers of partition {partition} are shown different records");
+        assert_eq!(shown[count], entry, "consumers of partition {partition} read different records");
     }
 
-    /// A reader has come to the end, and was shown so many.
+    /// Checks the record count of a consumer that has reached the end of the partition.
     pub(crate) fn check_count(&self, partition: i32, count: usize) {
         let known = self.shown.borrow().get(&partition).map_or(0, Vec::len);
         assert_eq!(count, known, "partition {partition} has lost committed records");
     }
 
-    /// When all partitions are read: each transaction of a producer is there whole or not at all, and the `offset` of its group is
-    /// that of the last one that is.
+    /// Checks, after all partitions have been read, that each of a producer's transactions is visible
+    /// completely or not at all, and that its group's `offset` is that of the last visible one.
     pub(crate) fn check(&self, producer: u32, offset: i64) {
         let (transactions, shown) = (self.transactions.borrow(), self.shown.borrow());
         let mut last = -1;
@@ -86,7 +87,7 @@ impl Ledger {
             };
             let count = transaction.records.iter().filter(is_shown).count();
             if count > 0 || transaction.fate == Fate::Committed {
-                assert_eq!(count, transaction.records.len(), "{value:?} is not whole");
+                assert_eq!(count, transaction.records.len(), "{value:?} is only partly visible");
                 last = value.number.into();
             }
         }
@@ -116,19 +117,19 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "nobody committed it")]
+    #[should_panic(expected = "never committed")]
     fn an_aborted_record_is_seen() {
         check(Fate::NotCommitted, 1, -1);
     }
 
     #[test]
-    #[should_panic(expected = "is not whole")]
+    #[should_panic(expected = "is only partly visible")]
     fn a_torn_transaction_is_seen() {
         check(Fate::Unknown, 1, 3);
     }
 
     #[test]
-    #[should_panic(expected = "is not whole")]
+    #[should_panic(expected = "is only partly visible")]
     fn a_lost_transaction_is_missed() {
         check(Fate::Committed, 0, -1);
     }

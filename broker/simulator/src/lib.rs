@@ -1,8 +1,9 @@
-//! Whole brokers in one thread, from one seed, in virtual time.
+//! Deterministic simulation of complete brokers: one thread, one seed, virtual time.
 //!
-//! What runs is what always runs, from the connection to the disk: the simulator is only another machine under it. [`World`]
-//! has the time and says who goes next, [`Process`] is the reactor's `Host`, `network` its sockets, and the disk is
-//! `storage::disk::memory`. The same seed is the same run, step by step.
+//! The production code runs unchanged, from the connection to the disk; only the runtime under it is
+//! simulated. [`World`] owns the clock and the scheduler, [`Process`] provides the reactor's `Host`,
+//! `network` its sockets, and the disk is `storage::disk::memory`. The same seed gives the same run, step by
+//! step.
 
 mod client;
 mod clients;

@@ -1,4 +1,4 @@
-//! Runs as many seeds as one likes.
+//! Runs a range of simulation seeds.
 
 use std::panic::catch_unwind;
 use std::process::ExitCode;
@@ -8,9 +8,9 @@ use simulator::{single_broker, three_brokers};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const USAGE: &str = "usage: simulator single|three HOW MANY [FIRST SEED]
+const USAGE: &str = "usage: simulator single|three COUNT [FIRST_SEED]
   cargo run -p simulator -- single 1000     # a thousand runs of a single broker
-  cargo run -p simulator -- three 1 17      # number 17 with three brokers, told aloud";
+  cargo run -p simulator -- three 1 17      # seed 17 with three brokers, with a trace";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -28,11 +28,11 @@ fn main() -> ExitCode {
     let mut failed = 0;
     for seed in first..first + count {
         if catch_unwind(|| run(seed, count == 1)).is_err() {
-            eprintln!("seed {seed} failed; its story:  cargo run -p simulator -- {} 1 {seed}", arguments[0]);
+            eprintln!("seed {seed} failed; to see its trace:  cargo run -p simulator -- {} 1 {seed}", arguments[0]);
             failed += 1;
         }
     }
-    println!("{} of {count} seeds held", count - failed);
+    println!("{} of {count} seeds passed", count - failed);
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 

@@ -1,4 +1,5 @@
-//! A member of a consumer group that comes and goes. No partition is two members' in one epoch, and who has left commits nothing.
+//! A consumer group member that repeatedly joins and leaves. Checks that no partition has two owners in one
+//! epoch, and that a member that has left cannot commit.
 
 use std::cell::Cell;
 use std::io;
@@ -53,7 +54,7 @@ impl Member {
         }
     }
 
-    /// Until it is a member no more, or its coordinator is lost.
+    /// Sends heartbeats until the member leaves, is fenced or loses its coordinator.
     async fn stay(&mut self, heartbeat: &mut ConsumerGroupHeartbeatRequest) -> io::Result<()> {
         let mut client = Client::connect_to_coordinator(&self.brokers, Coordinated::Group, GROUP).await?;
         while !self.is_over.get() {
@@ -63,7 +64,7 @@ impl Member {
                 return Ok(());
             }
             passes(answer.error_code)?;
-            assert!(answer.member_epoch >= heartbeat.member_epoch, "a member's epoch goes back");
+            assert!(answer.member_epoch >= heartbeat.member_epoch, "the member epoch decreased");
             heartbeat.member_epoch = answer.member_epoch;
             if let Some(assignment) = answer.assignment {
                 let topics = assignment.topic_partitions.into_iter();
@@ -92,7 +93,7 @@ impl Member {
         };
         let answer: OffsetCommitResponse = client.ask(OFFSET_COMMIT, &request).await?;
         let is_committed = answer.topics[0].partitions[0].error_code == 0;
-        assert!(left.error_code != 0 || !is_committed, "a member that has left commits an offset");
+        assert!(left.error_code != 0 || !is_committed, "a member committed an offset after leaving its group");
         Ok(())
     }
 }

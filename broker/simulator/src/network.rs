@@ -1,4 +1,5 @@
-//! A network that delays, cuts and forgets. Each connection keeps its order, as TCP does; nothing holds between two of them.
+//! A simulated network with delays, partitions and packet loss. Each connection keeps its order, as in TCP;
+//! there is no ordering between connections.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, ErrorKind};
@@ -14,10 +15,10 @@ use crate::world::World;
 #[derive(Default)]
 pub(crate) struct Network {
     listening: BTreeMap<SocketAddr, Listening>,
-    /// Both ends of a connection have neighbouring numbers, the first an even one.
+    /// The two ends of a connection have consecutive numbers, the first of them even.
     ends: BTreeMap<u64, End>,
     connections: u64,
-    /// Nothing gets from the first to the second.
+    /// Network partitions: no packet gets from the first address to the second.
     cuts: BTreeSet<(IpAddr, IpAddr)>,
 }
 
@@ -30,33 +31,33 @@ pub(crate) struct Listening {
 
 /// One side of a connection.
 pub(crate) struct End {
-    /// Whose it is.
+    /// The process that owns this end.
     process: u64,
     local: SocketAddr,
     peer: SocketAddr,
-    /// On their way to this end, in order.
+    /// Packets in flight to this end, in order.
     coming: VecDeque<Packet>,
-    /// How often the first of them was sent in vain.
+    /// How often the first packet in flight has been retransmitted.
     resent: u32,
     pub(crate) arrived: VecDeque<Bytes>,
-    /// Of both.
+    /// The bytes in flight plus those that have arrived and are unread.
     bytes: usize,
     pub(crate) state: State,
     pub(crate) reader: Option<Waker>,
-    /// Of who writes to this end, and waits for room.
+    /// Wakes the peer's writer when the window has space again.
     pub(crate) writer: Option<Waker>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
     Open,
-    /// The other end says no more.
+    /// The peer has closed its end.
     Finished,
     /// Reads and writes fail.
     Broken(ErrorKind),
-    /// Closed here. Who still sends is told so.
+    /// Closed locally. A peer that still sends gets a reset.
     Closed,
-    /// Its machine is gone, and tells nobody.
+    /// The host is down and sends nothing, not even a reset.
     Silent,
 }
 
@@ -66,12 +67,12 @@ pub(crate) enum Packet {
     Reset,
 }
 
-/// What peers hear of a process that is no more.
+/// What happens to the connections of a process that dies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ends {
-    /// The kernel closes what it had open.
+    /// The kernel closes them.
     Closed,
-    /// The machine went with it: half-open connections stay behind.
+    /// The host went down too, so its peers are left with half-open connections.
     Silent,
 }
 
@@ -91,7 +92,7 @@ impl End {
         }
     }
 
-    /// Takes what its reader has read out of account.
+    /// Frees window space for the bytes that the reader has consumed.
     pub(crate) fn has_read(&mut self, bytes: usize) {
         self.bytes -= bytes;
         if let Some(writer) = self.writer.take() {
@@ -99,7 +100,7 @@ impl End {
         }
     }
 
-    /// Its own, and its peer's.
+    /// The local and the peer address.
     pub(crate) fn addresses(&self) -> (SocketAddr, SocketAddr) {
         (self.local, self.peer)
     }
@@ -118,7 +119,7 @@ impl Network {
         Ok(())
     }
 
-    /// None if its process no longer listens.
+    /// Returns `None` if the process no longer listens on the address.
     pub(crate) fn listening(&mut self, process: u64, address: SocketAddr) -> Option<&mut Listening> {
         self.listening.get_mut(&address).filter(|it| it.process == process)
     }
@@ -133,7 +134,7 @@ impl Network {
         self.cuts.contains(&(one, other)) || self.cuts.contains(&(other, one))
     }
 
-    /// A new connection, for the listener to accept. The number of the caller's end.
+    /// Queues a new connection for the listener to accept. Returns the number of the caller's end.
     pub(crate) fn connect(&mut self, process: u64, from: IpAddr, to: SocketAddr) -> io::Result<u64> {
         let number = 2 * self.connections;
         let local = SocketAddr::new(from, 1024 + (self.connections % 60_000) as u16);
@@ -146,12 +147,13 @@ impl Network {
         Ok(number)
     }
 
-    /// None once both ends are closed.
+    /// Returns `None` once both ends are closed.
     pub(crate) fn end(&mut self, number: u64) -> Option<&mut End> {
         self.ends.get_mut(&number)
     }
 
-    /// The peer of a connection that a process has left open, and on which nothing has arrived although it still could.
+    /// The peer of a connection that a process has left open, and on which nothing has arrived although it
+    /// still could.
     pub(crate) fn unanswered(&self, process: u64) -> Option<SocketAddr> {
         let is_intact = |end: &End| end.state == State::Open && end.resent <= ATTEMPTS_MAX;
         let mut waiting = self.ends.iter().filter(|(number, end)| {
@@ -161,7 +163,7 @@ impl Network {
         waiting.next().map(|(_, end)| end.peer)
     }
 
-    /// All that a process had open is closed, or left as it is.
+    /// Closes all sockets of a dead process, or leaves them half-open.
     pub(crate) fn abandon(&mut self, world: &World, process: u64, ends: Ends) {
         self.listening.retain(|_, listening| listening.process != process);
         let its = self.ends.iter().filter(|(_, end)| end.process == process);
@@ -176,7 +178,7 @@ impl Network {
         }
     }
 
-    /// Ends both directions. What was written before still arrives, unless something is left unread here.
+    /// Closes both directions. Data written earlier still arrives, unless this end has unread data.
     pub(crate) fn close(&mut self, world: &World, number: u64) {
         let Some(end) = self.ends.get_mut(&number) else { return };
         if matches!(end.state, State::Closed | State::Silent) {
@@ -193,7 +195,7 @@ impl Network {
         self.send(world, number ^ 1, if has_unread { Packet::Reset } else { Packet::Finish });
     }
 
-    /// Whoever waits there, for bytes or for room, looks again.
+    /// Changes the state of an end and wakes the tasks that wait to read or write there.
     fn turn(&mut self, number: u64, state: State) {
         if let Some(end) = self.ends.get_mut(&number) {
             end.state = state;
@@ -203,9 +205,9 @@ impl Network {
         peer.and_then(|peer| peer.writer.take()).into_iter().for_each(Waker::wake);
     }
 
-    /// Puts something on its way to an end.
+    /// Queues a packet for delivery to an end.
     pub(crate) fn send(&mut self, world: &World, to: u64, packet: Packet) {
-        // What comes after bytes that were lost never arrives.
+        // Packets that follow lost bytes never arrive.
         let Some(end) = self.ends.get_mut(&to).filter(|end| end.resent <= ATTEMPTS_MAX) else { return };
         if let Packet::Data(bytes) = &packet {
             end.bytes += bytes.len();
@@ -216,7 +218,7 @@ impl Network {
         }
     }
 
-    /// The first packet on its way arrives, if it can.
+    /// Delivers the first packet in flight, or retransmits it if the network is partitioned.
     fn deliver(&mut self, world: &World, to: u64) {
         let Some(end) = self.ends.get_mut(&to) else { return };
         if self.cuts.contains(&(end.peer.ip(), end.local.ip())) {
@@ -224,7 +226,7 @@ impl Network {
             if end.resent <= ATTEMPTS_MAX {
                 return deliver_after(world, to, RESEND * (1 << end.resent));
             }
-            // The sender hears of it, and nobody else.
+            // Only the sender notices the timeout.
             end.coming.clear();
             if self.ends.get(&(to ^ 1)).is_some_and(|sender| sender.state != State::Closed) {
                 self.turn(to ^ 1, State::Broken(ErrorKind::TimedOut));
@@ -253,7 +255,7 @@ impl Network {
                 self.turn(to, State::Broken(ErrorKind::ConnectionReset));
             }
             (State::Closed, Packet::Data(_)) => self.send(world, to ^ 1, Packet::Reset),
-            // The machine is back, and knows nothing of it.
+            // The host has restarted and does not know this connection.
             (State::Silent, Packet::Data(_)) if self.listening.contains_key(&end.local) => {
                 self.send(world, to ^ 1, Packet::Reset);
             }
@@ -263,7 +265,7 @@ impl Network {
 }
 
 impl World {
-    /// From now on nothing gets from one address to the other.
+    /// Drops all further packets from `from` to `to`.
     pub(crate) fn cut(&self, from: IpAddr, to: IpAddr) {
         self.network().cuts.insert((from, to));
     }
@@ -272,7 +274,7 @@ impl World {
         self.network().cuts.clear();
     }
 
-    /// Breaks every connection to an address; both sides hear of it.
+    /// Resets every connection of an address, on both sides.
     pub(crate) fn break_connections(&self, address: IpAddr) {
         let mut network = self.network();
         let its = network.ends.iter().filter(|(_, end)| end.local.ip() == address);
@@ -289,14 +291,14 @@ fn deliver_after(world: &World, to: u64, delay: Duration) {
     world.after(delay, move || this.network().deliver(&this, to));
 }
 
-/// Mostly soon, now and then late.
+/// A random network latency: usually short, occasionally long.
 pub(crate) fn travel_time(world: &World) -> Duration {
     let us = if world.below(20) == 0 { world.below(20_000) } else { 20 + world.below(300) };
     Duration::from_micros(us)
 }
 
-/// What a sender may have under way before its reader has read.
+/// The maximum of bytes that may be in flight or unread.
 const WINDOW_BYTES: usize = 128 << 10;
-/// Who gets no word to the other side gives up after so many attempts, each later than the one before.
+/// A sender gives up after this many attempts, with exponential backoff between them.
 pub(crate) const ATTEMPTS_MAX: u32 = 8;
 pub(crate) const RESEND: Duration = Duration::from_millis(50);

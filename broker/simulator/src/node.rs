@@ -1,4 +1,4 @@
-//! A machine with one data directory, on which a broker is started, stopped and killed.
+//! A simulated host with one data directory, on which a broker is started, stopped and killed.
 
 use std::cell::Cell;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -19,9 +19,9 @@ pub(crate) struct Node {
     id: i32,
     pub(crate) address: SocketAddr,
     pub(crate) disk: MemoryDisk,
-    /// What an operation of the disk takes, mostly at most.
+    /// The usual upper bound for the latency of a disk operation.
     pub(crate) disk_us_max: u64,
-    /// Added to each fsync, until the broker is gone.
+    /// Extra latency of each fsync. Reset when the broker exits.
     pub(crate) sync_delay: Rc<Cell<Duration>>,
     settings: Vec<String>,
     random: Random,
@@ -30,17 +30,17 @@ pub(crate) struct Node {
     clock_offset_ms: i64,
 }
 
-/// How a broker ends that nobody has asked to.
+/// The ways in which a broker can crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Crash {
-    /// SIGKILL: what the kernel has stays.
+    /// SIGKILL: data in the page cache survives.
     Killed,
-    /// Of what is not on stable storage anything may be missing.
+    /// Any data that is not on stable storage may be lost.
     PowerCut,
 }
 
 const PORT: u16 = 9092;
-/// As fast as memory, as a good disk, as a bad one.
+/// The latencies of memory, a fast disk and a slow disk.
 const DISK_US_MAX: [u64; 3] = [0, 300, 5000];
 pub(crate) const DISK_BYTES: u64 = 1 << 30;
 
@@ -68,9 +68,9 @@ impl Node {
         }
     }
 
-    /// Starts the broker, which may have another number of cores each time.
+    /// Starts the broker. The number of cores may differ between starts.
     pub(crate) fn start(&mut self, cores: usize) {
-        assert!(self.running.is_none(), "it runs already");
+        assert!(self.running.is_none(), "the broker is already running");
         self.world.tell(format_args!("broker {}: starts with {cores} cores", self.id));
         let broker = Broker::new(self.settings.clone(), cores, &self.disk, &mut self.random);
         let broker = broker.unwrap_or_else(|error| panic!("broker {} cannot start: {error}", self.id));
@@ -98,7 +98,7 @@ impl Node {
         self.running.as_ref().expect("the broker runs").0.tasks_and_timers.get()
     }
 
-    /// Whether any file has these bytes: a segment or a commit log.
+    /// Whether any file (a segment or a commit log) contains these bytes.
     pub(crate) fn stores(&self, bytes: &[u8]) -> bool {
         let has_them = |file: Vec<u8>| file.windows(bytes.len()).any(|window| window == bytes);
         self.disk.paths().iter().filter_map(|path| self.disk.contents(path)).any(has_them)
@@ -112,22 +112,22 @@ impl Node {
         self.running.as_ref().is_some_and(|(_, broker)| broker.is_open())
     }
 
-    /// Notices that the broker has ended, or was refused.
+    /// Cleans up if the broker has exited or refused to start.
     pub(crate) fn look_after(&mut self) {
         let Some((process, broker)) = &self.running else { return };
         let refused = broker.started().and_then(Result::err);
         if let Some(why) = &refused {
-            self.world.tell(format_args!("broker {}: the start is refused: {why}", self.id));
+            self.world.tell(format_args!("broker {}: refused to start: {why}", self.id));
         }
         if refused.is_some() || process.has_exited() || process.has_returned() {
             self.crash(Crash::Killed);
         }
     }
 
-    /// It is gone at once; the next start finds what its disk has left.
+    /// Terminates the broker at once. The next start sees only what survived on the disk.
     pub(crate) fn crash(&mut self, crash: Crash) {
         let Some((process, _)) = self.running.take() else { return };
-        self.world.tell(format_args!("broker {}: is gone, {crash:?}", self.id));
+        self.world.tell(format_args!("broker {}: terminated ({crash:?})", self.id));
         let seed = self.random.any();
         let (disk, ends) = match crash {
             Crash::Killed => (self.disk.kill(seed), Ends::Closed),
@@ -138,10 +138,10 @@ impl Node {
         (self.disk, self.is_stopping) = (disk, false);
     }
 
-    /// As SIGTERM does. True if it had ended within `patience`.
+    /// Requests a graceful shutdown, like SIGTERM. Returns whether the broker exited within `timeout`.
     pub(crate) fn stop(&mut self, patience: Duration) -> bool {
         let Some((process, broker)) = self.running.as_ref() else { return true };
-        self.world.tell(format_args!("broker {}: is told to stop", self.id));
+        self.world.tell(format_args!("broker {}: shutdown requested", self.id));
         if !broker.is_open() {
             self.crash(Crash::Killed);
             return true;
@@ -158,7 +158,7 @@ impl Node {
         has_ended
     }
 
-    /// An empty disk takes the place of its own.
+    /// Replaces the disk with an empty one.
     pub(crate) fn replace_disk(&mut self) {
         self.world.tell(format_args!("broker {}: its disk is replaced", self.id));
         self.keep_only(|_| false);
@@ -170,7 +170,7 @@ impl Node {
     }
 
     fn keep_only(&mut self, is_kept: impl Fn(&str) -> bool) {
-        assert!(self.running.is_none(), "the broker is stopped first");
+        assert!(self.running.is_none(), "the broker must be stopped first");
         let disk = MemoryDisk::new(self.random.any());
         disk.set_capacity(DISK_BYTES);
         for path in self.disk.paths().iter().filter(|path| is_kept(path)) {
@@ -179,7 +179,7 @@ impl Node {
         self.disk = disk;
     }
 
-    /// Its wall clock jumps.
+    /// Makes the wall clock jump.
     pub(crate) fn set_clock_offset_ms(&mut self, offset_ms: i64) {
         self.world.tell(format_args!("broker {}: clock is {offset_ms} ms off", self.id));
         self.clock_offset_ms = offset_ms;

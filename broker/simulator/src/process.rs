@@ -1,4 +1,5 @@
-//! A process of a simulated machine: cores that are polled in turn, each with its own host, and an end that nobody expects.
+//! A simulated process: cores that are polled one at a time, each with its own `Host`. It can be killed at
+//! any step.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -19,7 +20,7 @@ use crate::network::Ends;
 use crate::told;
 use crate::world::World;
 
-/// When every simulated clock begins: some day in 2026.
+/// The wall clock at the start of every simulation: a day in 2026.
 const BEGIN_MS: i64 = 1_780_000_000_000;
 
 pub(crate) struct Process {
@@ -29,30 +30,31 @@ pub(crate) struct Process {
     world: World,
     cores: Vec<Core>,
     random: RefCell<Random>,
-    /// How far its wall clock is from the true time.
+    /// The offset of the wall clock from the true time.
     clock_offset_ms: Cell<i64>,
     is_over: Cell<bool>,
-    /// Cores whose main has returned.
+    /// The number of cores whose main task has returned.
     returned: Cell<usize>,
-    /// It ended itself.
+    /// Whether the process called `exit`.
     has_exited: Cell<bool>,
-    /// How many it has started.
+    /// The number of tasks and timers that the process has started.
     pub(crate) tasks_and_timers: Cell<u64>,
 }
 
 struct Core {
     executor: Executor,
-    /// Jobs sent to it, by sender: their order is kept, that between senders is anybody's guess.
+    /// Jobs sent to this core, by sender. Each sender's jobs stay in order; the order between senders is
+    /// random.
     mail: RefCell<Vec<VecDeque<Job>>>,
     here: RefCell<Here>,
     disks: RefCell<Vec<Rc<dyn Disk>>>,
 }
 
-/// What a process unwinds with that ends itself.
+/// The panic payload with which a process unwinds when it calls `exit`.
 struct Exit;
 
 impl Process {
-    /// One that does nothing yet.
+    /// Creates a process without tasks.
     pub(crate) fn start(
         world: &World,
         name: &str,
@@ -89,7 +91,7 @@ impl Process {
         self.cores[core].executor.spawn(task);
     }
 
-    /// Runs what is the core's main: when all have returned, the process has done its work.
+    /// Spawns a core's main task. The process has finished when all of them have returned.
     pub(crate) fn run(self: &Rc<Self>, core: usize, main: impl Future<Output = ()> + 'static) {
         let process = Rc::downgrade(self);
         self.spawn(core, async move {
@@ -104,7 +106,7 @@ impl Process {
         self.returned.get() == self.cores.len()
     }
 
-    /// Does something on a core, with all that is the core's own in place.
+    /// Runs `work` on a core, with that core's thread-local state installed.
     pub(crate) fn on<R>(self: &Rc<Self>, core: usize, work: impl FnOnce() -> R) -> R {
         let seat = Seat { process: Rc::downgrade(self), core, world: self.world.clone() };
         set_host(Rc::new(seat));
@@ -120,7 +122,7 @@ impl Process {
         self.cores.len()
     }
 
-    /// It can go on at once.
+    /// Whether the core has a job or task to run.
     pub(crate) fn is_ready(&self, core: usize) -> bool {
         let core = &self.cores[core];
         let has_mail = core.mail.borrow().iter().any(|mail| !mail.is_empty());
@@ -158,12 +160,12 @@ impl Process {
         self.has_exited.get()
     }
 
-    /// Its wall clock is set.
+    /// Makes the wall clock jump.
     pub(crate) fn set_clock_offset_ms(&self, offset_ms: i64) {
         self.clock_offset_ms.set(offset_ms);
     }
 
-    /// Ends it wherever it is. `ends`: what its peers hear of that.
+    /// Kills the process at once. `teardown` determines what its peers notice.
     pub(crate) fn kill(self: &Rc<Self>, ends: Ends) {
         self.is_over.set(true);
         self.world.remove(self);
@@ -181,7 +183,7 @@ impl Process {
     }
 }
 
-/// A core's host. It does not keep its process, which keeps all that has a host.
+/// A core's `Host`. It refers to its process weakly, because the process owns everything that holds a host.
 struct Seat {
     process: Weak<Process>,
     core: usize,
@@ -190,7 +192,7 @@ struct Seat {
 
 impl Seat {
     fn process(&self) -> Rc<Process> {
-        self.process.upgrade().expect("a process outlives what it runs")
+        self.process.upgrade().expect("a process outlives its tasks")
     }
 }
 
@@ -223,7 +225,7 @@ impl Host for Seat {
     fn spawn(&self, _class: Class, task: LocalFuture<'static, ()>) {
         let process = self.process();
         process.tasks_and_timers.update(|count| count + 1);
-        // What a dying process begins is never done.
+        // Tasks spawned by a dying process never run.
         if !process.is_over.get() {
             process.cores[self.core].executor.spawn(task);
         }

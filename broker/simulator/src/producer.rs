@@ -1,4 +1,4 @@
-//! A producer that waits for every acknowledgement, and sends again what got none.
+//! A producer that retries every batch until it is acknowledged.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -25,22 +25,22 @@ pub(crate) struct Producer {
     pub(crate) topic: String,
     pub(crate) partition: i32,
     pub(crate) leader_epoch: i32,
-    /// Without, it has one batch under way at a time, and a retry may write it twice.
+    /// A non-idempotent producer has one batch in flight at a time, and a retry may write a duplicate.
     pub(crate) is_idempotent: bool,
     pub(crate) random: Random,
     pub(crate) history: Rc<History>,
-    /// It is to send no more than it has begun.
+    /// Once set, the producer creates no new batches.
     pub(crate) is_over: Rc<Cell<bool>>,
 }
 
-/// Sent until it is acknowledged, always the same.
+/// A batch that is resent unchanged until it is acknowledged.
 struct Batch {
     first: u32,
     count: u32,
     bytes: Bytes,
 }
 
-/// Kafka: a broker remembers so many batches of a producer.
+/// Kafka: a broker remembers this many batches per producer.
 const UNDER_WAY_MAX: u64 = 5;
 const PRODUCE: i16 = 9;
 const INIT_PRODUCER_ID: i16 = 4;
@@ -51,7 +51,7 @@ impl Producer {
         let under_way_max = if self.is_idempotent { 1 + self.random.below(UNDER_WAY_MAX) } else { 1 };
         let (mut waiting, mut next) = (VecDeque::new(), 0);
         while !(self.is_over.get() && waiting.is_empty()) {
-            // Whatever broke, all that is not acknowledged is sent again, in its order.
+            // After any failure, resend all unacknowledged batches in order.
             let delivered = self.deliver(id, under_way_max as usize, &mut waiting, &mut next).await;
             tracing::debug!(producer = self.number, waiting = waiting.len(), ?delivered);
             host().sleep(Duration::from_millis(self.random.below(1000))).await;
@@ -73,14 +73,14 @@ impl Producer {
             tracing::debug!(producer = self.number, ?answer);
             match answer {
                 Ok(answer) if answer.error_code == 0 => return (answer.producer_id, answer.producer_epoch),
-                Ok(answer) => assert!(ErrorCode(answer.error_code).is_retriable(), "no producer id"),
+                Ok(answer) => assert!(ErrorCode(answer.error_code).is_retriable(), "InitProducerId failed with a non-retriable error"),
                 Err(_) => {}
             }
             host().sleep(Duration::from_millis(100)).await;
         }
     }
 
-    /// Goes on until the connection breaks, the broker refuses, or all is said.
+    /// Sends batches until the connection fails, the broker returns an error, or all are acknowledged.
     async fn deliver(
         &mut self,
         id: (i64, i16),
@@ -95,8 +95,9 @@ impl Producer {
             client.send(PRODUCE, &self.request(batch)).await?;
         }
         loop {
-            // Kafka: who is not known yet may begin anywhere. So in a cluster a second batch could get ahead of a first one that was
-            // refused before it came to a log: for want of replicas, or by a broker that had not heard of the topic.
+            // Kafka: an unknown producer may start at any sequence number. So in a cluster a second batch
+            // could overtake a first one that was rejected before it reached a log: for lack of replicas, or
+            // by a broker that did not know the topic yet.
             let is_known = self.brokers.len() == 1 || waiting.front().map_or(*next, |first| first.first) > 0;
             let under_way_max = if is_known { under_way_max } else { 1 };
             while waiting.len() < under_way_max && !self.is_over.get() {
@@ -120,7 +121,7 @@ impl Producer {
                     hear_rest(&mut client, error, waiting.len() - 1).await?;
                     return Err(io::Error::other(error.to_string()));
                 }
-                error => panic!("producer {} is refused: {error}, {:?}", self.number, answer.error_message),
+                error => panic!("producer {} got a non-retriable error: {error}, {:?}", self.number, answer.error_message),
             }
             waiting.pop_front();
             rest(&mut self.random, 8).await;
@@ -156,12 +157,13 @@ impl Producer {
     }
 }
 
-/// Batches behind one that was refused for now: told that they are out of order, some clients would send records twice.
+/// Receives the responses that follow a retriable error. None may be OUT_OF_ORDER_SEQUENCE_NUMBER, which
+/// would make some clients write duplicates.
 async fn hear_rest(client: &mut Client, first: ErrorCode, count: usize) -> io::Result<()> {
     for _ in 0..count {
         let answer: ProduceResponse = client.receive(PATIENCE).await?;
         let error = ErrorCode(answer.responses[0].partition_responses[0].error_code);
-        assert!(error != ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, "{error} behind {first}");
+        assert!(error != ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, "{error} after {first}");
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! One broker, its clients, and all that can happen to them.
+//! Simulates one broker and its clients under random faults.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::node::{Crash, DISK_BYTES, Node};
 use crate::told;
 use crate::world::World;
 
-/// Clients that are still not done after that are stuck.
+/// Clients that have not finished after this long are stuck.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 struct Run {
@@ -21,10 +21,10 @@ struct Run {
     clients: Clients,
 }
 
-/// One run of one seed. Returns a number that is the same whenever the seed is.
+/// Runs one seed. Returns a digest of the run, which is always the same for the same seed.
 ///
 /// # Panics
-/// If a promise is broken.
+/// If an invariant is violated.
 pub fn run(seed: u64, is_told: bool) -> u64 {
     if is_told { told::aloud(|| run_once(seed, true)) } else { run_once(seed, false) }
 }
@@ -56,7 +56,7 @@ impl Run {
         self.node.start(cores);
     }
 
-    /// Starts the broker again if it has ended, or was refused.
+    /// Restarts the broker if it has exited or refused to start.
     fn keep_running(&mut self) {
         self.node.look_after();
         if !self.node.is_running() {
@@ -79,15 +79,15 @@ impl Run {
                 self.node.disk.set_capacity(0);
             }
             12 => {
-                self.world.tell(format_args!("all connections break"));
+                self.world.tell(format_args!("all connections are reset"));
                 self.world.break_connections(broker);
             }
             13 => {
-                self.world.tell(format_args!("the broker is not heard"));
+                self.world.tell(format_args!("packets from the broker are dropped"));
                 self.world.cut(broker, clients);
             }
             14 => {
-                self.world.tell(format_args!("nobody reaches the broker"));
+                self.world.tell(format_args!("packets to the broker are dropped"));
                 self.world.cut(clients, broker);
             }
             _ => {
@@ -105,7 +105,8 @@ impl Run {
         }
     }
 
-    /// Maybe for some time, and for some steps, so that what comes next comes in the midst of something.
+    /// Runs for a random number of steps, and sometimes a random time, so that the next fault interrupts work
+    /// in progress.
     fn go_on(&mut self) {
         if self.random.one_in(3) {
             self.world.run_for(Duration::from_millis(self.random.below(3000)));
@@ -118,11 +119,11 @@ impl Run {
         self.node.disk.set_capacity(DISK_BYTES);
     }
 
-    /// With everything healed all clients get done, and the logs have what they were told.
+    /// Clears all faults, then checks that the clients finish and that the logs match what they observed.
     fn end(&mut self) {
         self.heal();
         self.clients.finish();
-        self.world.tell(format_args!("all is well again"));
+        self.world.tell(format_args!("all faults are cleared"));
         let until_ns = self.world.now_ns() + PATIENCE.as_nanos() as u64;
         while !self.clients.are_done_within(Duration::from_secs(1)) {
             self.keep_running();
@@ -130,7 +131,7 @@ impl Run {
         }
         self.clients.check(self.node.address);
         match self.random.below(3) {
-            0 => assert!(self.node.stop(PATIENCE), "the broker does not stop"),
+            0 => assert!(self.node.stop(PATIENCE), "the broker did not stop in time"),
             1 => self.node.crash(Crash::PowerCut),
             _ => self.node.crash(Crash::Killed),
         }
@@ -141,7 +142,7 @@ impl Run {
     }
 }
 
-/// Small enough for many runs a second, and of many kinds.
+/// Random broker settings, with sizes small enough for many runs per second.
 pub(crate) fn settings(random: &mut Random) -> Vec<String> {
     let commit_log_bytes = [0, 128 << 10, 128 << 10, 1 << 20, 1 << 20][random.below(5) as usize];
     let segment_write_bytes = [0, 4096, 16 << 10, 1 << 20, 1 << 20][random.below(5) as usize];

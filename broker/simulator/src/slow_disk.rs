@@ -1,4 +1,4 @@
-//! A disk in memory whose operations take time. What is written is under way for all of it, and may be torn.
+//! An in-memory disk with latency. A write is in flight, and can be torn, for its entire duration.
 
 use std::cell::Cell;
 use std::io;
@@ -18,12 +18,12 @@ pub(crate) struct SlowDisk {
     pub(crate) pace: Pace,
 }
 
-/// How long an operation takes: mostly up to so much, and now and then as long as a disk that is about to fail.
+/// The latency of disk operations: usually up to `us_max`, occasionally seconds, like a failing disk.
 #[derive(Clone)]
 pub(crate) struct Pace {
     pub(crate) world: World,
     pub(crate) us_max: u64,
-    /// What each fsync and each synchronous write takes on top of that.
+    /// Extra latency of each fsync and each synchronous write.
     pub(crate) sync_delay: Rc<Cell<Duration>>,
 }
 
@@ -31,7 +31,7 @@ const HANGS_ONE_IN: u64 = 2000;
 const HANG_US_MAX: u64 = 3_000_000;
 
 impl Pace {
-    /// The operation has begun; it goes on when its time has come.
+    /// Delays the completion of an operation that has already been submitted.
     fn take<'a, T: 'a>(&self, begun: LocalFuture<'a, io::Result<T>>) -> LocalFuture<'a, io::Result<T>> {
         if self.us_max == 0 {
             return begun;

@@ -11,18 +11,18 @@ pub(crate) const SEGMENT_WRITE_DELAY: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoredLog {
-    /// By base offset.
+    /// Batches by base offset.
     batches: BTreeMap<i64, Vec<u8>>,
     pub(crate) end_offset: i64,
 }
 
-/// What may differ between replicas of a topic, because each cleans up by itself.
+/// What may differ between the replicas of a topic, because each cleans up independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cleanup {
     None,
-    /// Where the files start.
+    /// The first stored offset may differ.
     Delete,
-    /// Which records are left.
+    /// The retained records may differ.
     Compact,
 }
 

@@ -1,4 +1,4 @@
-//! Three brokers with copies of each other's partitions, and a controller that goes by what it hears.
+//! Simulates a cluster of three brokers that replicate each other's partitions, with a stand-in controller.
 
 mod faults;
 mod liveness;
@@ -30,10 +30,10 @@ struct Run {
     lost_tails: u32,
 }
 
-/// One run of one seed. Returns a number that is the same whenever the seed is.
+/// Runs one seed. Returns a digest of the run, which is always the same for the same seed.
 ///
 /// # Panics
-/// If a promise is broken.
+/// If an invariant is violated.
 pub fn run(seed: u64, is_told: bool) -> u64 {
     let run = if is_told { told::aloud(|| run_once(seed, true)) } else { run_once(seed, false) };
     run.world.digest()
@@ -68,7 +68,7 @@ impl Run {
         Self::with_settings(world, &[])
     }
 
-    /// `more`: for every broker, as `name=value`.
+    /// `more` has additional settings for every broker, as `name=value`.
     fn with_settings(world: World, more: &[&str]) -> Self {
         let mut random = world.fork_random();
         let (process, controller) = Controller::start(&world);
@@ -107,7 +107,7 @@ impl Run {
         }
     }
 
-    /// An operator has the controller do something, if it is there.
+    /// Performs an operator action on the controller, if it is running.
     fn operate(&self, what: &str, change: impl FnOnce(&mut Controller)) {
         if self.controller_process.is_some() {
             self.world.tell(format_args!("{what}"));

@@ -1,4 +1,4 @@
-//! A run that is told aloud: the brokers' own log lines stand among the steps, in virtual time.
+//! The trace of a verbose run: the brokers' log lines among the simulator's steps, with virtual timestamps.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -10,7 +10,7 @@ use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::util::SubscriberInitExt;
 
 thread_local! {
-    /// Whose turn it is.
+    /// The name of the process that is running.
     static WHO: RefCell<Rc<str>> = RefCell::new(Rc::from(""));
 }
 
@@ -27,12 +27,12 @@ impl FormatTime for VirtualTime {
     }
 }
 
-/// Seconds since the beginning.
+/// Formats virtual time as seconds since the start.
 pub(crate) fn clock(now_ns: u64) -> String {
     format!("{:12.6}", now_ns as f64 / 1e9)
 }
 
-/// Does something, with all that is logged meanwhile on standard error.
+/// Runs `work` with logging to standard error.
 pub(crate) fn aloud<T>(work: impl FnOnce() -> T) -> T {
     let lines = tracing_subscriber::fmt()
         .with_timer(VirtualTime)

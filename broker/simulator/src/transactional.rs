@@ -1,5 +1,5 @@
-//! A producer that writes to several partitions and moves a group's offset in transactions: it commits, aborts, takes too long, or
-//! dies and is replaced.
+//! A transactional producer that writes to several partitions and commits a group's offset. It commits,
+//! aborts, times out, or dies and is replaced.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -44,12 +44,12 @@ pub(crate) struct TransactionalProducer {
 /// The request versions of one producer. Clients mix those of the two transaction protocols (KIP-890).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Versions {
-    /// None: Produce adds the partition.
+    /// With `None`, Produce adds the partition implicitly.
     add_partitions: Option<i16>,
     produce: i16,
-    /// From version 5 on it adds the group's partition.
+    /// From version 5 on, TxnOffsetCommit adds the group's partition implicitly.
     offset_commit: i16,
-    /// From version 5 on it raises the epoch.
+    /// From version 5 on, EndTxn bumps the producer epoch.
     end: i16,
 }
 
@@ -61,7 +61,8 @@ impl Versions {
             2 => Self { add_partitions: None, produce: 12, offset_commit: 5, end: 5 },
             _ => {
                 let (produce, add_partitions, end) = (one_of(&[9, 12]), one_of(&[3, 5]), one_of(&[4, 5]));
-                // Kafka: without a new epoch, only AddPartitionsToTxn waits for the last transaction's markers.
+                // Kafka: without a new epoch, only AddPartitionsToTxn waits for the last transaction's
+                // markers.
                 let add_partitions = (produce < 12 || end < 5).then_some(add_partitions);
                 Self { add_partitions, produce, offset_commit: one_of(&[3, 5]), end }
             }
@@ -73,7 +74,7 @@ impl Versions {
     }
 }
 
-/// What it knows.
+/// The producer's state since its last InitProducerId.
 #[derive(Default)]
 pub(crate) struct Session {
     id: i64,
@@ -92,8 +93,8 @@ enum Whom {
 const COORDINATOR: Whom = Whom::Coordinator(Coordinated::Transaction);
 const TIMEOUT: Duration = Duration::from_secs(4);
 const ATTEMPTS: usize = 6;
-/// What one hears whose transaction has timed out, or whose earlier introduction came late. Kafka: also from a coordinator that has not heard
-/// of its successor.
+/// The errors that a producer gets after its transaction timed out or an earlier InitProducerId arrived late.
+/// Kafka: also from a coordinator that does not yet know that it was replaced.
 const SHUT_OUT: [ErrorCode; 5] = [
     ErrorCode::INVALID_PRODUCER_ID_MAPPING,
     ErrorCode::PRODUCER_FENCED,
@@ -102,13 +103,13 @@ const SHUT_OUT: [ErrorCode; 5] = [
     ErrorCode::TRANSACTION_ABORTABLE,
 ];
 
-/// Its transactional id, and its group.
+/// The producer's transactional id, which is also its group id.
 pub(crate) fn name_of(producer: u32) -> String {
     format!("transactional-{producer}")
 }
 
 impl TransactionalProducer {
-    /// The last thing that it does is to introduce itself, which ends whatever it has left open.
+    /// The last request is always InitProducerId, which aborts any transaction that was left open.
     pub(crate) async fn run(mut self) {
         let mut value = Value { producer: self.number, number: 0 };
         loop {
@@ -140,12 +141,12 @@ impl TransactionalProducer {
 
     fn go_on_as(&mut self, id: i64, epoch: i16) {
         let session = &mut self.session;
-        assert!(id != session.id || epoch >= session.epoch, "epoch {epoch} follows {}", session.epoch);
+        assert!(id != session.id || epoch >= session.epoch, "the producer epoch fell to {epoch} from {}", session.epoch);
         (session.id, session.epoch) = (id, epoch);
         session.sequences.clear();
     }
 
-    /// None: it gives up, wherever it is.
+    /// Runs one transaction. Returns `None` if the producer abandons it at any point.
     async fn transact(&mut self, value: Value) -> Option<()> {
         for _ in 0..1 + self.random.below(3) {
             let partition = self.random.below(self.partitions as u64) as i32;
@@ -246,7 +247,7 @@ impl TransactionalProducer {
             .map(drop)
     }
 
-    /// Asks some times.
+    /// Sends a request, with up to [`ATTEMPTS`] attempts.
     async fn ask<Q: Message, A: Message>(
         &mut self,
         whom: Whom,
@@ -261,13 +262,13 @@ impl TransactionalProducer {
             match error {
                 Some(ErrorCode::NONE) => return answer.ok(),
                 Some(error) if SHUT_OUT.contains(&error) => return None,
-                Some(error) => assert!(error.is_retriable(), "{} is refused: {error}", Q::NAME),
+                Some(error) => assert!(error.is_retriable(), "{} failed with a non-retriable error: {error}", Q::NAME),
                 None => {}
             }
             self.session.connections.remove(&whom);
             host().sleep(Duration::from_millis(self.random.below(1000))).await;
-            // Kafka: without a new epoch no broker can tell a late request from one of the next transaction. Only a
-            // Produce that adds no partition is refused then.
+            // Kafka: without an epoch bump, no broker can distinguish a late request from one of the next
+            // transaction. Only a Produce that adds no partition is rejected then.
             let is_verified = matches!(whom, Whom::Leader(_)) && self.versions.produce < 12;
             if error.is_none() && !self.versions.raises_epoch() && !is_verified {
                 return None;

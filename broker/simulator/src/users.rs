@@ -1,5 +1,5 @@
-//! A compacted topic. Each key is written once and may then be deleted; one more key is overwritten all the time, so
-//! that the cleaner has work.
+//! A compacted topic. Each key is written once and may then be deleted; one more key is overwritten all the
+//! time, so that the cleaner has work.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -17,11 +17,12 @@ use crate::leader_client::{ACKS_ALL, LeaderClient, Record};
 
 pub(crate) const USERS: &str = "users";
 
-/// What its writer was told, by key.
+/// What was acknowledged to the topic's writer, by key.
 #[derive(Default)]
 pub(crate) struct Users(RefCell<Vec<KeyState>>);
 
-/// With the leader epoch in which that was acknowledged: an unclean election voids what earlier epochs acknowledged.
+/// A key's state, with the leader epoch of its acknowledgement: an unclean election voids what earlier epochs
+/// acknowledged.
 #[derive(Clone, Copy, Debug)]
 enum KeyState {
     Present(i32),
@@ -64,7 +65,7 @@ impl Users {
 
     async fn delete(&self, client: &mut LeaderClient, random: &mut Random) {
         let key = random.below(self.0.borrow().len() as u64 + 1) as usize;
-        // A write that was not acknowledged could still land behind the tombstone.
+        // An unacknowledged write could still be appended after the tombstone.
         if !matches!(self.0.borrow().get(key), Some(KeyState::Present(_))) {
             return;
         }
@@ -73,7 +74,8 @@ impl Users {
             written.map_or(KeyState::Unknown, |_| KeyState::Deleted(client.leader_epoch));
     }
 
-    /// No deleted key is back, and no other is missing. `since_epoch`: of the last unclean election.
+    /// Checks that no deleted key reappears and no other key is missing. `since_epoch` is the leader epoch of
+    /// the last unclean election.
     pub(crate) fn check(&self, table: &Table, since_epoch: i32, broker: SocketAddr) {
         for (key, state) in (0..).zip(self.0.borrow().iter()) {
             match *state {
@@ -93,8 +95,9 @@ fn record(key: u32, has_value: bool) -> Record {
     (Some(key.to_be_bytes().to_vec()), has_value.then(|| b"value".to_vec()))
 }
 
-/// Reads one replica up to `end_offset`, until two reads agree. Kafka: a replica that has just caught up gets tombstones
-/// whose time is over, and removes them together with their values, maybe between two fetches of a reader.
+/// Reads one replica up to `end_offset`, and fails unless two reads agree. Kafka: a replica that has just
+/// caught up gets expired tombstones and removes them together with their values, possibly between two
+/// fetches of a consumer.
 pub(crate) async fn read_table(broker: SocketAddr, end_offset: i64) -> io::Result<Table> {
     let (first, second) = (read_once(broker, end_offset).await?, read_once(broker, end_offset).await?);
     if first == second { Ok(first) } else { Err(io::Error::other("the log changed while it was read")) }
@@ -108,7 +111,7 @@ async fn read_once(broker: SocketAddr, end_offset: i64) -> io::Result<Table> {
         passes(found.error_code)?;
         for batch in batches(found.records.as_deref().unwrap_or_default()).map_while(Result::ok) {
             for record in records(batch.records_bytes(), batch.count()) {
-                let record = record.expect("a whole record");
+                let record = record.expect("a complete record");
                 let key = u32::from_be_bytes(*record.key.and_then(<[u8]>::first_chunk).expect("a key"));
                 match record.value {
                     Some(_) => table.insert(key),

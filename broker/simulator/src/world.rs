@@ -1,4 +1,4 @@
-//! Virtual time and what happens in it. One thread; the seed decides who goes first.
+//! The virtual clock and the scheduler. Everything runs on one thread, in an order that the seed determines.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -22,22 +22,22 @@ pub(crate) struct World(Rc<State>);
 
 struct State {
     now_ns: Cell<u64>,
-    /// By time, then in the order they were planned.
+    /// Scheduled events, ordered by time and then by insertion.
     events: RefCell<BTreeMap<Due, Event>>,
     planned: Cell<u64>,
     random: RefCell<Random>,
     processes: RefCell<Vec<Rc<Process>>>,
     network: RefCell<Network>,
-    /// Of all that happened: two runs of one seed have the same.
+    /// A hash of everything that has happened. Two runs of one seed have the same digest.
     digest: Cell<u64>,
-    /// The story goes to standard error as it happens.
+    /// Whether to print the trace to standard error.
     is_told: bool,
 }
 
 type Due = (u64, u64);
 type Event = Box<dyn FnOnce()>;
 
-/// What a core does in one go takes this long at most.
+/// The maximum virtual time that one step of a core takes.
 const TURN_NS_MAX: u64 = 2000;
 
 impl World {
@@ -63,7 +63,7 @@ impl World {
         self.0.random.borrow_mut().below(bound)
     }
 
-    /// A source of its own for somebody whose draws are to shift nobody else's.
+    /// An independent random generator, whose draws do not shift those of other components.
     pub(crate) fn fork_random(&self) -> Random {
         self.0.random.borrow_mut().fork()
     }
@@ -72,7 +72,7 @@ impl World {
         self.0.network.borrow_mut()
     }
 
-    /// Tells a step of the story.
+    /// Adds a step to the digest, and prints it in a verbose run.
     pub(crate) fn tell(&self, step: fmt::Arguments<'_>) {
         let text = step.to_string();
         self.note(text.as_bytes());
@@ -81,7 +81,7 @@ impl World {
         }
     }
 
-    /// Something happened that has to happen again in the next run of this seed.
+    /// Adds bytes to the digest. Every run of this seed must add the same bytes at the same time.
     pub(crate) fn note(&self, what: &[u8]) {
         let mut hasher = std::hash::DefaultHasher::new();
         hasher.write_u64(self.0.digest.get());
@@ -94,7 +94,7 @@ impl World {
         self.0.digest.get()
     }
 
-    /// Has something done later. It must not wait.
+    /// Schedules an event, which must not block.
     pub(crate) fn after(&self, delay: Duration, event: impl FnOnce() + 'static) -> Due {
         let number = self.0.planned.replace(self.0.planned.get() + 1);
         let due = (self.now_ns() + delay.as_nanos() as u64, number);
@@ -115,7 +115,7 @@ impl World {
         self.0.processes.borrow_mut().retain(|it| !Rc::ptr_eq(it, process));
     }
 
-    /// Lets one thing happen; false if nothing ever will.
+    /// Runs one event or one step of a core. Returns false if there is nothing left to run.
     pub(crate) fn step(&self) -> bool {
         let first = self.0.events.borrow().keys().next().copied();
         if let Some(due) = first.filter(|(at_ns, _)| *at_ns <= self.now_ns()) {
@@ -133,7 +133,7 @@ impl World {
         true
     }
 
-    /// One of the cores that can go on, each as likely as the others.
+    /// Picks one of the runnable cores uniformly at random.
     fn choose_ready(&self) -> Option<(Rc<Process>, usize)> {
         let (mut chosen, mut count) = (None, 0);
         for process in self.0.processes.borrow().iter() {
@@ -154,7 +154,8 @@ impl World {
         }
     }
 
-    /// Lets so many things happen, wherever that leads: most of them happen while much is under way.
+    /// Runs a number of steps. Most steps occur in busy periods, so this usually stops with much work in
+    /// flight.
     pub(crate) fn run_steps(&self, steps: u64) {
         for _ in 0..steps {
             if !self.step() {
@@ -167,10 +168,10 @@ impl World {
         self.run_until(duration, || false);
     }
 
-    /// Runs until something is so; false if it was not within that time.
+    /// Runs until `condition` holds. Returns false if it does not hold within `timeout`.
     pub(crate) fn run_until(&self, patience: Duration, is_so: impl Fn() -> bool) -> bool {
         let until_ns = self.now_ns() + patience.as_nanos() as u64;
-        // So that time gets there, whatever else happens.
+        // An empty event, so that time advances to the deadline even if nothing else is scheduled.
         self.after(patience, || {});
         while !is_so() {
             if self.now_ns() >= until_ns || !self.step() {
@@ -181,11 +182,11 @@ impl World {
     }
 }
 
-/// Waits for a moment of virtual time.
+/// A future that waits for a point in virtual time.
 pub(crate) struct Sleep {
     world: World,
     until_ns: u64,
-    /// Of whoever asked last.
+    /// The waker of the latest poll.
     waker: Rc<RefCell<Option<Waker>>>,
     due: Option<Due>,
 }

@@ -1,12 +1,13 @@
-//! Thousands of runs, each from its seed.
+//! Runs thousands of simulation seeds.
 //!
-//! `MILLSTREAM_SEED=n` runs one seed again and tells its story, `MILLSTREAM_SEEDS_TIMES=n` runs so many times as many.
+//! `MILLSTREAM_SEED=n` reruns one seed and prints its trace. `MILLSTREAM_SEEDS_TIMES=n` multiplies the number
+//! of seeds.
 
 use std::panic::catch_unwind;
 
 use simulator::{single_broker, three_brokers};
 
-/// The same seed is the same run, and has the same number.
+/// Takes a seed and whether to print a trace; returns the run's digest.
 type Scenario = fn(u64, bool) -> u64;
 
 const SINGLE_BROKER_SEEDS: u64 = 1500;
@@ -16,7 +17,7 @@ fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().and_then(|text| text.parse().ok())
 }
 
-/// Split, so that the cores share the work.
+/// Runs the even or the odd seeds, so that two cores share the work.
 fn run_seeds(run: Scenario, seeds: u64, half: u64) {
     if let Some(seed) = number("MILLSTREAM_SEED") {
         if seed % 2 == half {
@@ -26,7 +27,7 @@ fn run_seeds(run: Scenario, seeds: u64, half: u64) {
     }
     for seed in (half..seeds * number("MILLSTREAM_SEEDS_TIMES").unwrap_or(1)).step_by(2) {
         if catch_unwind(|| run(seed, false)).is_err() {
-            // The same once more, this time aloud.
+            // Rerun the seed with its trace.
             let _ = catch_unwind(|| run(seed, true));
             panic!("run it again with MILLSTREAM_SEED={seed}");
         }

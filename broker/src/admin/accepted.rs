@@ -1,11 +1,11 @@
-//! HTTP's `Accept`: which of two forms somebody would rather have.
+//! Content negotiation with the HTTP `Accept` header.
 
-/// Whether `this` is wanted more than `other`. Between equals the one that is named wins.
+/// Whether the header prefers media type `this` to `other`. At equal quality the more specific match wins.
 pub(super) fn prefers(accept: &str, this: &str, other: &str) -> bool {
     wanted(accept, this) > wanted(accept, other)
 }
 
-/// How much a media type is wanted, in thousandths, and how exactly it was named.
+/// The quality of a media type, in thousandths, and the specificity of the range that matched it.
 fn wanted(accept: &str, kind: &str) -> (u32, u32) {
     let group = kind.split('/').next().unwrap_or_default();
     let named = accept.split(',').filter_map(|range| {
@@ -21,7 +21,7 @@ fn wanted(accept: &str, kind: &str) -> (u32, u32) {
         let quality = quality.and_then(|text| text.trim().parse::<f32>().ok()).unwrap_or(1.0);
         Some((exactness, (quality.clamp(0.0, 1.0) * 1000.0) as u32))
     });
-    // HTTP: the most exact name counts.
+    // HTTP: the most specific media range takes precedence.
     let wanted = named.max().filter(|(_, quality)| *quality > 0);
     wanted.map_or((0, 0), |(exactness, quality)| (quality, exactness))
 }

@@ -1,4 +1,4 @@
-//! HTTP over TLS. Handshakes run side by side, so that one that stands still holds up nobody.
+//! The HTTPS listener. Handshakes run concurrently, so a stalled one does not block other clients.
 
 use std::io;
 use std::net::SocketAddr;
@@ -24,9 +24,10 @@ use crate::transport::sides::ServerSide;
 
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// A core may be busy with recovery for longer than one request to it waits.
+/// Attempts to read the settings at startup. Recovery can keep core 0 busy for longer than one query's
+/// timeout.
 const ATTEMPTS_AT_START: usize = 12;
-/// Connections that have their keys and are not taken yet.
+/// Most connections that have completed the handshake and wait for the HTTP server to accept them.
 const SHAKEN_MAX: usize = 16;
 
 type Shaken = (TlsStream<Admitted>, SocketAddr);
@@ -36,7 +37,7 @@ pub(super) struct Encrypted {
     address: SocketAddr,
 }
 
-/// By the settings in force, dynamic ones included. It blocks.
+/// Loads the TLS key from the current settings, including dynamic ones. Blocks on file I/O.
 pub(super) async fn key(handle: &Handle) -> Result<Key, String> {
     for _ in 0..ATTEMPTS_AT_START {
         if let Some(values) = values_now(handle).await {
@@ -70,7 +71,7 @@ impl Listener for Encrypted {
     type Addr = SocketAddr;
 
     async fn accept(&mut self) -> Shaken {
-        self.shaken.recv().await.expect("the accepting task goes on as long as there is somebody to tell")
+        self.shaken.recv().await.expect("the accept task runs as long as this receiver exists")
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -102,7 +103,7 @@ async fn shake_hands(stream: Admitted, side: &ServerSide) -> io::Result<TlsStrea
     start.into_stream(config).await
 }
 
-/// A task of its own, so that a stuck core does not delay health checks.
+/// Reloads the TLS key periodically. Runs in its own task, so that a stuck core does not delay health checks.
 async fn renew(mut key: Key, handle: Handle, renewed: watch::Sender<Key>) {
     loop {
         sleep(LOOK_EVERY).await;
@@ -111,9 +112,9 @@ async fn renew(mut key: Key, handle: Handle, renewed: watch::Sender<Key>) {
             Ok(false) => {}
             Ok(true) => {
                 renewed.send_replace(key.clone());
-                tracing::info!("HTTP has new keys");
+                tracing::info!("reloaded the TLS keys of the HTTP listener");
             }
-            Err(error) => tracing::error!(%error, "new keys cannot be used for HTTP; the old ones stay"),
+            Err(error) => tracing::error!(%error, "failed to reload the TLS keys of the HTTP listener; keeping the previous keys"),
         }
     }
 }

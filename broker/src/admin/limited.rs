@@ -1,5 +1,5 @@
-//! HTTP has only so many connections: each is a descriptor, which logs need, too. The oldest makes room, so that who sits on
-//! connections keeps no health check out.
+//! Limits the number of HTTP connections, because they compete with logs for file descriptors. At the limit
+//! the oldest connection is closed, so that idle connections cannot lock out health checks.
 
 use std::collections::VecDeque;
 use std::io;
@@ -16,7 +16,7 @@ const CONNECTIONS_MAX: usize = 64;
 
 pub(super) struct Limited {
     listener: TcpListener,
-    /// The oldest first. To drop one ends its connection.
+    /// One entry per open connection, oldest first. Dropping an entry closes its connection.
     open: VecDeque<oneshot::Receiver<()>>,
 }
 
@@ -36,7 +36,7 @@ impl Listener for Limited {
     type Addr = SocketAddr;
 
     async fn accept(&mut self) -> (Admitted, SocketAddr) {
-        // Who had to make room leaves before the next one comes.
+        // Let an evicted connection close before accepting the next one.
         tokio::task::yield_now().await;
         let (stream, peer) = Listener::accept(&mut self.listener).await;
         self.open.retain_mut(|place| place.try_recv() == Err(oneshot::error::TryRecvError::Empty));
@@ -54,7 +54,7 @@ impl Listener for Limited {
 }
 
 impl Admitted {
-    /// As long as it has its place.
+    /// The socket, or an error if the connection was evicted.
     fn stream(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
         match self.place.poll_closed(context) {
             Poll::Ready(()) => Err(io::ErrorKind::ConnectionAborted.into()),

@@ -1,4 +1,5 @@
-//! Who reads the metrics: a user of the cluster, by name and password (HTTP's Basic), who may describe the cluster.
+//! Access control for `/metrics`: HTTP Basic authentication against the cluster's SCRAM users. The user needs
+//! Describe on the cluster.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use crate::security::scram::{Credential, Hash};
 use crate::shard::access::audit;
 use crate::shard::here;
 
-/// Where a request comes from.
+/// The client address of an HTTP request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Peer(SocketAddr);
 
@@ -36,12 +37,13 @@ impl Connected<IncomingStream<'_, Encrypted>> for Peer {
     }
 }
 
-/// Passwords are looked at one at a time: that takes a CPU some milliseconds, and anybody may ask for it.
+/// Allows one password check at a time: each takes milliseconds of CPU, and unauthenticated clients can
+/// trigger it.
 static TURN: Semaphore = Semaphore::const_new(1);
-/// Who guesses has to wait.
+/// Delays the response to a failed authentication, to slow down password guessing.
 const REFUSED_AFTER: Duration = Duration::from_millis(100);
 
-/// Lets a request pass, or says why not.
+/// Authenticates and authorizes a request. The error is the HTTP response to send.
 pub(super) async fn check(handle: &Handle, asked: &HeaderMap, peer: Peer) -> Result<(), Response> {
     let Some((user, password)) = said(asked) else { return Err(unknown()) };
     let Ok(turn) = TURN.acquire().await else { return Err(unknown()) };
@@ -52,7 +54,7 @@ pub(super) async fn check(handle: &Handle, asked: &HeaderMap, peer: Peer) -> Res
             let shard = here();
             let image = shard.image.borrow();
             let found = Credential::find(&image.security, hash, name);
-            // Who is unknown is not told any sooner.
+            // An unknown user gets a dummy credential, so that timing does not reveal which users exist.
             let is_known = found.is_some();
             (hash, found.unwrap_or_else(|| Credential::imagined(&image.security, hash, name)), is_known)
         })
@@ -60,12 +62,13 @@ pub(super) async fn check(handle: &Handle, asked: &HeaderMap, peer: Peer) -> Res
     let known = known.await.pop().flatten();
     let Some(known) = known else { return Err(StatusCode::SERVICE_UNAVAILABLE.into_response()) };
     let is_right = tokio::task::spawn_blocking(move || {
-        // It ends with the work: not sooner if the client leaves, and not later if it is refused.
+        // Hold the permit exactly as long as the hashing runs: also if the client disconnects, but not during
+        // the failure delay.
         let _turn = turn;
         let fits = |(hash, credential, is_known): &(Hash, Credential, bool)| {
             credential.is_of(*hash, &password) && *is_known
         };
-        // Order: both are looked at, whatever the first one says.
+        // Order: both credentials are checked, whatever the result of the first.
         known.each_ref().map(fits).contains(&true)
     });
     if !is_right.await.unwrap_or(false) {
@@ -80,10 +83,10 @@ pub(super) async fn check(handle: &Handle, asked: &HeaderMap, peer: Peer) -> Res
     }
 }
 
-/// Counts a refused login, and logs it within a rate limit.
+/// Counts a failed authentication and logs it, rate-limited.
 fn report_refusal(Peer(peer): Peer) {
     if let Some(suppressed) = here().metrics.logins.count_refusal(peer.ip(), "HTTP", host().now_ns()) {
-        tracing::info!(target: loggers::AUDIT, %peer, suppressed, "login to HTTP refused");
+        tracing::info!(target: loggers::AUDIT, %peer, suppressed, "HTTP authentication failed");
     }
 }
 
@@ -100,7 +103,7 @@ fn may_describe(user: &str, Peer(address): Peer) -> bool {
     rule.allows()
 }
 
-/// Name and password (RFC 7617).
+/// Parses user name and password from the `Authorization` header (RFC 7617).
 fn said(asked: &HeaderMap) -> Option<(String, String)> {
     let said = asked.get(header::AUTHORIZATION)?.to_str().ok()?;
     let (scheme, encoded) = said.split_once(' ')?;

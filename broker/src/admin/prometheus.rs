@@ -1,5 +1,5 @@
-//! The cores' metrics in the text format of OpenMetrics 1.0: one series per core, so that an uneven load
-//! shows; sums are the scraper's business.
+//! Encodes the cores' metrics in the OpenMetrics 1.0 text format. There is one series per core, so that
+//! uneven load is visible; the scraper computes sums.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -31,13 +31,13 @@ const LATENCY_BOUNDS_NS: [u64; 14] = [
     5_000_000_000,
 ];
 const NS_PER_SECOND: f64 = 1e9;
-/// Where buckets end, so that a bound counts exactly those at or below it.
+/// These bounds coincide with the histogram's own bucket edges, so the cumulative counts are exact.
 const BATCHES_BOUNDS: [u64; 10] = [1, 3, 7, 15, 31, 63, 127, 255, 511, 1023];
-/// As above: a write of 4 KiB is at most 8191 bytes, one of 8 KiB at most 16383.
+/// Also on bucket edges: a 4 KiB write counts under 8191, an 8 KiB write under 16383.
 const BYTES_BOUNDS: [u64; 11] =
     [8191, 16_383, 32_767, 65_535, 131_071, 262_143, 524_287, 1_048_575, 2_097_151, 4_194_303, 8_388_607];
 
-/// Where partitions end, by topic and index.
+/// End offsets by topic name and partition index.
 pub(crate) type Ends = BTreeMap<(Box<str>, i32), i64>;
 
 pub(crate) fn text(cores: &[Option<Snapshot>], ends: &Ends) -> String {
@@ -60,7 +60,8 @@ pub(crate) fn text(cores: &[Option<Snapshot>], ends: &Ends) -> String {
     out
 }
 
-/// The same in the text format 0.0.4, for those who know no other: a counter is named as its samples are.
+/// Converts OpenMetrics text to the Prometheus text format 0.0.4, in which a counter family has the same name
+/// as its samples.
 pub(crate) fn older(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut counter = "";
@@ -80,41 +81,41 @@ pub(crate) fn older(text: &str) -> String {
     out
 }
 
-/// A histogram of a core.
+/// Describes how a per-core histogram is exported.
 struct Shown {
     name: &'static str,
     help: &'static str,
     of: fn(&Snapshot) -> &Histogram,
     bounds: &'static [u64],
-    /// How many of what is counted make one of what is shown.
+    /// Recorded units per exported unit, such as nanoseconds per second.
     unit: f64,
 }
 
 const HISTOGRAMS: [Shown; 4] = [
     Shown {
         name: "millstream_durable_seconds",
-        help: "From a batch's append until it is on stable storage",
+        help: "Time from appending a batch until it is durable",
         of: |snapshot| &snapshot.durable_ns,
         bounds: &LATENCY_BOUNDS_NS,
         unit: NS_PER_SECOND,
     },
     Shown {
         name: "millstream_flush_seconds",
-        help: "How long a write to a log took until it was on stable storage",
+        help: "Duration of a durable write to a log",
         of: |snapshot| &snapshot.flushes.took_ns,
         bounds: &LATENCY_BOUNDS_NS,
         unit: NS_PER_SECOND,
     },
     Shown {
         name: "millstream_flush_batches",
-        help: "Batches that went to stable storage together",
+        help: "Batches made durable by one write",
         of: |snapshot| &snapshot.flushes.batches,
         bounds: &BATCHES_BOUNDS,
         unit: 1.0,
     },
     Shown {
         name: "millstream_flush_bytes",
-        help: "Bytes that went to stable storage together, in whole blocks",
+        help: "Bytes made durable by one write, rounded up to full blocks",
         of: |snapshot| &snapshot.flushes.bytes,
         bounds: &BYTES_BOUNDS,
         unit: 1.0,
@@ -125,7 +126,7 @@ fn answered(cores: &[Option<Snapshot>]) -> impl Iterator<Item = (usize, &Snapsho
     cores.iter().enumerate().filter_map(|(core, snapshot)| snapshot.as_ref().map(|snapshot| (core, snapshot)))
 }
 
-/// What comes before a family's samples. A name that ends with a unit has it.
+/// Writes the metadata lines of a metric family. A name that ends in a unit also gets a `UNIT` line.
 fn family(out: &mut String, name: &str, kind: &str, help: &str) {
     let _ = writeln!(out, "# TYPE {name} {kind}");
     if let Some(unit) = ["seconds", "bytes"].iter().find(|unit| name.ends_with(&format!("_{unit}"))) {
@@ -138,9 +139,9 @@ type Count = fn(&ApiMetrics) -> u64;
 
 fn requests(out: &mut String, cores: &[Option<Snapshot>]) {
     let counters: [(&str, &str, Count); 3] = [
-        ("millstream_requests", "Requests answered, by API", |api| api.requests),
-        ("millstream_request_bytes", "Bytes of requests, by API", |api| api.request_bytes),
-        ("millstream_response_bytes", "Bytes of answers, by API", |api| api.response_bytes),
+        ("millstream_requests", "Requests completed, by API", |api| api.requests),
+        ("millstream_request_bytes", "Request bytes, by API", |api| api.request_bytes),
+        ("millstream_response_bytes", "Response bytes, by API", |api| api.response_bytes),
     ];
     for (name, help, count) in counters {
         family(out, name, "counter", help);
@@ -149,7 +150,7 @@ fn requests(out: &mut String, cores: &[Option<Snapshot>]) {
         });
     }
     let name = "millstream_request_latency_seconds";
-    family(out, name, "histogram", "From the whole request read to its answer written, by API");
+    family(out, name, "histogram", "Time from reading a complete request until its response is written, by API");
     each_api(out, cores, |out, labels, api| {
         series(out, name, labels, &api.latency_ns, &LATENCY_BOUNDS_NS, NS_PER_SECOND);
     });
@@ -184,7 +185,7 @@ fn values(out: &mut String, cores: &[Option<Snapshot>]) {
 }
 
 fn groups(out: &mut String, cores: &[Option<Snapshot>]) {
-    family(out, "millstream_groups", "gauge", "Groups that live on the core, by type and state");
+    family(out, "millstream_groups", "gauge", "Groups coordinated by the core, by type and state");
     for (core, snapshot) in answered(cores) {
         for ((kind, state), count) in &snapshot.groups.groups {
             let labels = format!("core=\"{core}\",type=\"{kind}\",state=\"{state}\"");
@@ -193,7 +194,7 @@ fn groups(out: &mut String, cores: &[Option<Snapshot>]) {
     }
 }
 
-/// Who had to wait because of a quota.
+/// Writes the metrics of clients throttled by a quota.
 fn throttled(out: &mut String, cores: &[Option<Snapshot>]) {
     let mut each = |name: &str, help: &str, count: fn(&Throttled) -> String| {
         family(out, name, "counter", help);
@@ -206,26 +207,27 @@ fn throttled(out: &mut String, cores: &[Option<Snapshot>]) {
             }
         }
     };
-    each("millstream_throttled_requests", "Answers that told a client to wait, by quota", |it| {
+    each("millstream_throttled_requests", "Responses that throttled a client, by quota", |it| {
         it.times.to_string()
     });
-    each("millstream_throttled_seconds", "How long clients were told to wait, by quota", |it| {
+    each("millstream_throttled_seconds", "Throttle time imposed on clients, by quota", |it| {
         number(it.time_ms as f64 / 1000.0)
     });
 }
 
-/// What groups have committed, and how far behind the end that is. Not by core: a group and what it reads live on several.
+/// Writes committed offsets and consumer lag. They have no core label, because a group and its partitions are
+/// on different cores.
 fn committed(out: &mut String, cores: &[Option<Snapshot>], ends: &Ends) {
     let all = || answered(cores).flat_map(|(_, snapshot)| &snapshot.groups.committed);
     let labels = |it: &Committed| {
         let (group, topic) = (escaped(&it.group), escaped(&it.topic));
         format!("group=\"{group}\",topic=\"{topic}\",partition=\"{}\"", it.partition)
     };
-    family(out, "millstream_group_committed_offset", "gauge", "Where a group goes on reading");
+    family(out, "millstream_group_committed_offset", "gauge", "Committed offset of a group for a partition");
     for it in all() {
         let _ = writeln!(out, "millstream_group_committed_offset{{{}}} {}", labels(it), it.offset);
     }
-    family(out, "millstream_group_lag", "gauge", "Records between where a group goes on reading and the end");
+    family(out, "millstream_group_lag", "gauge", "Records between a group's committed offset and the end of the partition");
     for it in all() {
         if let Some(end_offset) = ends.get(&(it.topic.clone(), it.partition)) {
             let lag = end_offset.saturating_sub(it.offset).max(0);
@@ -234,7 +236,7 @@ fn committed(out: &mut String, cores: &[Option<Snapshot>], ends: &Ends) {
     }
 }
 
-/// What clients have pushed, under their own names.
+/// Writes the metrics that clients have pushed (KIP-714), under the clients' own metric names.
 fn clients(out: &mut String, cores: &[Option<Snapshot>]) {
     let mut families = BTreeMap::<&str, Vec<&Series>>::new();
     let pushed = answered(cores).flat_map(|(_, snapshot)| &snapshot.clients.pushed);
@@ -242,7 +244,8 @@ fn clients(out: &mut String, cores: &[Option<Snapshot>]) {
         families.entry(&series.name).or_default().push(series);
     }
     for (name, all) in &families {
-        // A counter's family lacks the ending of its samples. Where another family has that name, both are gauges.
+        // A counter family is named without the `_total` suffix. If another family already has that name,
+        // both are exported as gauges.
         match name.strip_suffix("_total").filter(|family| !families.contains_key(family)) {
             Some(without_ending) => family(out, without_ending, "counter", PUSHED),
             None => family(out, name, "gauge", PUSHED),
@@ -259,7 +262,7 @@ fn any_number(value: f64) -> String {
     match value {
         f64::INFINITY => "+Inf".to_owned(),
         f64::NEG_INFINITY => "-Inf".to_owned(),
-        // Large ones with an exponent.
+        // `Debug` writes large values with an exponent.
         value => format!("{value:?}"),
     }
 }
@@ -274,7 +277,7 @@ fn series(out: &mut String, name: &str, labels: &str, histogram: &Histogram, bou
     let _ = writeln!(out, "{name}_sum{{{labels}}} {}", number(histogram.sum() as f64 / unit));
 }
 
-/// As OpenMetrics wants a bound: `1.0`, never `1`.
+/// Formats a number as OpenMetrics requires for bucket bounds: `1.0`, never `1`.
 fn number(value: f64) -> String {
     let text = value.to_string();
     if text.contains('.') { text } else { text + ".0" }

@@ -1,5 +1,5 @@
-//! What systemd is told, by its notify protocol: that clients can come, that the broker stops, and that it is alive, which is
-//! as long as every core answers. Where nobody asked for it (`NOTIFY_SOCKET`, `WATCHDOG_USEC`), nothing is said.
+//! systemd's notify protocol: readiness, shutdown and watchdog pings. Pings are sent only while every core
+//! responds. Nothing is sent unless systemd enables it (`NOTIFY_SOCKET`, `WATCHDOG_USEC`).
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use sd_notify::NotifyState;
 
 use super::silent_core;
 
-/// Signs of life in the time after which systemd ends a broker without any: one that comes late, or not, does no harm.
+/// Pings per watchdog timeout, so that one late or missed ping does not get the broker killed.
 const SIGNS: u32 = 4;
 
-/// Clients can come: what was ordered after this service may start.
+/// Reports that the broker accepts clients, so that units ordered after this service can start.
 pub(crate) fn ready() {
     tell(&NotifyState::Ready);
 }
@@ -20,12 +20,12 @@ pub(crate) fn stopping() {
     tell(&NotifyState::Stopping);
 }
 
-/// How long systemd waits for a sign of life, if it wants any (`WatchdogSec=`).
+/// The watchdog timeout (`WatchdogSec=`), if the watchdog is enabled.
 pub(super) fn patience() -> Option<Duration> {
     sd_notify::watchdog_enabled()
 }
 
-/// Gives signs of life for as long as there is life in every core.
+/// Pings the watchdog periodically, skipping the ping whenever a core does not respond.
 pub(super) async fn show_life(handle: Handle, patience: Duration) {
     loop {
         tokio::time::sleep(patience / SIGNS).await;
@@ -35,7 +35,8 @@ pub(super) async fn show_life(handle: Handle, patience: Duration) {
                 tracing::error!(
                     core,
                     ?patience,
-                    "core does not answer; if that lasts, systemd ends the broker"
+                    "core does not respond; systemd will kill the broker if this lasts for the watchdog \
+                     timeout"
                 );
             }
         }
@@ -44,6 +45,6 @@ pub(super) async fn show_life(handle: Handle, patience: Duration) {
 
 fn tell(state: &NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(std::slice::from_ref(state)) {
-        tracing::warn!(%error, %state, "systemd cannot be told");
+        tracing::warn!(%error, %state, "failed to notify systemd");
     }
 }

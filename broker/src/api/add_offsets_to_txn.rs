@@ -1,7 +1,7 @@
 //! AddOffsetsToTxn (25), versions 0-4.
 //!
-//! A group's offsets become part of a producer's transaction: the partition that keeps them does. 2: a producer that was replaced
-//! hears of it by an error of its own. 3: flexible. 4: a transaction may have to be aborted.
+//! Adds the `__consumer_offsets` partition of a group to a producer's transaction. v2: PRODUCER_FENCED. v3:
+//! flexible encoding. v4: TRANSACTION_ABORTABLE.
 
 use std::rc::Rc;
 

@@ -1,7 +1,7 @@
 //! AddPartitionsToTxn (24), versions 0-5.
 //!
-//! Partitions become part of a producer's transaction. 2: a producer that was replaced hears of it by an error of its own. 4: for
-//! brokers, several transactions at once, and to ask whether partitions are part of one (KIP-890). 5: epochs are raised with each
+//! Adds partitions to a producer's transaction. v2: PRODUCER_FENCED. v4: sent by brokers, with several
+//! transactions per request and a verify-only mode (KIP-890). v5: the producer epoch is bumped with each
 //! transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -74,8 +74,8 @@ pub(crate) fn handle(
     }))
 }
 
-/// What a client hears of each partition if it may not have all of them. Kafka: only groups' offsets get into internal topics, and
-/// not in this way.
+/// Returns each partition's error if the client is not authorized for all of them. Kafka: internal topics are
+/// always denied; offsets join a transaction through AddOffsetsToTxn.
 fn denied(
     shard: &Shard,
     rights: Rights<'_>,
@@ -112,7 +112,7 @@ async fn add(
         topics.iter().flat_map(|topic| topic.partitions.iter().map(|at| (topic.name.clone(), *at))).collect();
     let is_known = |(topic, index): &(String, i32)| shard.partition_id(topic, *index).is_ok();
     let errors = if !partitions.iter().all(is_known) {
-        // Kafka: all of them are added, or none.
+        // Kafka: either all partitions are added or none.
         let error = |it: &(String, i32)| match is_known(it) {
             true => ErrorCode::OPERATION_NOT_ATTEMPTED,
             false => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
@@ -143,7 +143,7 @@ fn by_topic(
     errors: Vec<ErrorCode>,
 ) -> Vec<AddPartitionsToTxnTopicResult> {
     let mut errors = errors.into_iter();
-    // Kafka: a topic that is named twice is answered once.
+    // Kafka: a topic that is listed twice appears once in the response.
     let mut results: BTreeMap<String, Vec<AddPartitionsToTxnPartitionResult>> = BTreeMap::new();
     for topic in topics {
         let result = |(index, error): (i32, ErrorCode)| AddPartitionsToTxnPartitionResult {

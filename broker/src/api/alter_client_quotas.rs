@@ -1,6 +1,7 @@
 //! AlterClientQuotas (49), versions 0-1.
 //!
-//! Decided by the cluster's controller; they hold when this is answered (`shard/quotas.rs`). 1: flexible.
+//! Decided by the controller. The quotas are in effect when the response is sent (`shard/quotas.rs`). v1:
+//! flexible encoding.
 
 use std::rc::Rc;
 
@@ -32,7 +33,7 @@ pub(crate) fn handle(
     Reply::Later(Box::pin(async move {
         match deciding.await {
             Ok(Decided::AlterClientQuotas(answer)) => header.reply(&answer),
-            Ok(other) => unreachable!("quotas were to change, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected controller reply to AlterClientQuotas: {other:?}"),
             Err(error) => {
                 let failed = |entity| refused(entity, ErrorCode::KAFKA_STORAGE_ERROR, &error.to_string());
                 let entries = entities.into_iter().map(failed).collect();

@@ -1,7 +1,8 @@
 //! AlterConfigs (33), versions 0-2.
 //!
-//! All settings of a topic, a group, a broker or client metrics at once: what is not named goes back to its default. Decided
-//! by the cluster's controller; answered when every core has followed. Levels of loggers are only changed one by one. 2: flexible.
+//! Replaces all configs of a topic, group, broker or client metrics subscription; configs that are not listed
+//! revert to their defaults. Decided by the controller; the response is sent once every core has applied the
+//! change. Logger levels need IncrementalAlterConfigs. v2: flexible encoding.
 
 use std::rc::Rc;
 

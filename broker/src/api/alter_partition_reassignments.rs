@@ -1,6 +1,6 @@
 //! AlterPartitionReassignments (45), versions 0-1.
 //!
-//! Decided by the cluster's controller. 1: the count of replicas may be told to stay (KIP-860).
+//! Decided by the controller. v1: the request can forbid changing the replication factor (KIP-860).
 
 use std::rc::Rc;
 
@@ -29,7 +29,7 @@ pub(crate) fn handle(
     Reply::Later(Box::pin(async move {
         match deciding.await {
             Ok(Decided::AlterPartitionReassignments(answer)) => header.reply(&answer),
-            Ok(other) => unreachable!("replicas were to move, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected controller reply to AlterPartitionReassignments: {other:?}"),
             Err(error) => header.reply(&AlterPartitionReassignmentsResponse {
                 error_code: ErrorCode::KAFKA_STORAGE_ERROR.0,
                 error_message: Some(error.to_string()),

@@ -1,7 +1,8 @@
 //! AlterReplicaLogDirs (34), versions 1-2.
 //!
-//! Has partitions moved to other data directories of this broker, while they are used (KIP-113). The answer comes when the move
-//! is going to be tried; how far it is, DescribeLogDirs says. The directory in which a partition lies ends its move. 2: flexible.
+//! Moves replicas to other log directories of this broker while they are in use (KIP-113). The response is
+//! sent once the move is scheduled; DescribeLogDirs reports its progress. Naming a replica's current
+//! directory cancels its move. v2: flexible encoding.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -61,10 +62,10 @@ pub(crate) fn handle(
     }))
 }
 
-/// The index of a directory, or why nothing can move there.
+/// The index of the destination log directory, or the reason why it cannot be a destination.
 type Target = Result<usize, ErrorCode>;
 
-/// Kafka: of a partition that is named twice the last directory counts.
+/// Kafka: if a partition is listed twice, the last directory wins.
 fn last_of_each(shard: &Shard, asked: AlterReplicaLogDirsRequest) -> BTreeMap<String, BTreeMap<i32, Target>> {
     let mut topics: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
     for dir in asked.dirs {
@@ -82,7 +83,7 @@ fn target(shard: &Shard, path: &str) -> Target {
     if !shard.config.log_dirs.iter().any(|dir| is_it(dir)) {
         return Err(ErrorCode::LOG_DIR_NOT_FOUND);
     }
-    // Else it was of no use at the start, or has failed since.
+    // The directory is configured, but may have been unusable at startup or failed since.
     let is_online = |home: &Home| home.place.is_log_dir && !home.is_offline.get();
     let found = shard.homes.iter().position(|home| is_online(home) && is_it(&home.place.path));
     found.ok_or(ErrorCode::KAFKA_STORAGE_ERROR)
@@ -91,7 +92,7 @@ fn target(shard: &Shard, path: &str) -> Target {
 fn judge(shard: &Shard, topic: &str, index: i32, home: Target) -> Result<(PartitionId, usize), ErrorCode> {
     let copy = folder_name_aside(topic, index, FolderState::Future, Uuid::ZERO);
     if !copy.starts_with(topic) {
-        // Kafka: a copy's name must hold the whole of it.
+        // Kafka: the directory name of the future replica must hold the topic name without truncation.
         return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
     }
     let home = home?;

@@ -1,6 +1,6 @@
 //! AlterUserScramCredentials (51), version 0.
 //!
-//! Kept, and named by DescribeUserScramCredentials; no listener asks for them yet.
+//! Creates, changes and deletes users' SCRAM credentials (KIP-554). Decided by the controller.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -34,7 +34,7 @@ pub(crate) fn handle(
     Reply::Later(Box::pin(async move {
         match deciding.await {
             Ok(Decided::AlterUserScramCredentials(answer)) => header.reply(&answer),
-            Ok(other) => unreachable!("passwords were to change, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected controller reply to AlterUserScramCredentials: {other:?}"),
             Err(error) => header.reply(&refused(users, ErrorCode::KAFKA_STORAGE_ERROR, &error.to_string())),
         }
     }))

@@ -1,8 +1,9 @@
 //! ApiVersions (18), versions 0-5.
 //!
-//! The first request of every client. 3: client software name and version (KIP-511), features
-//! (KIP-584). 4: features whose lowest level is 0 (KIP-1022). 5: the cluster and node that a client means to reach (KIP-1242).
-//! An unknown version is answered in version 0 with UNSUPPORTED_VERSION and only this API's range.
+//! The first request of every client. v3: client software name and version (KIP-511), features (KIP-584). v4:
+//! features with minimum level 0 (KIP-1022). v5: the cluster and node that the client expects to reach
+//! (KIP-1242). An unsupported version gets a v0 response with UNSUPPORTED_VERSION and only this API's version
+//! range.
 
 use std::rc::Rc;
 
@@ -33,7 +34,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         Err(error) => return Reply::Close(Reason::Undecodable(error)),
     };
     let is_named = is_name(&asked.client_software_name) && is_name(&asked.client_software_version);
-    // Kafka: who means somebody says which cluster and which node.
+    // Kafka: the expected cluster id and node id must be set together or not at all.
     let means_half = asked.cluster_id.is_some() != (asked.node_id != NOBODY);
     if header.version >= 3 && !is_named || means_half {
         let error_code = ErrorCode::INVALID_REQUEST.0;
@@ -52,7 +53,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
 
 const NOBODY: i32 = -1;
 
-/// Whether a client has reached whom it meant to.
+/// Whether this is the cluster and node that the client expects.
 fn is_meant(shard: &Shard, caller: &Caller, asked: &ApiVersionsRequest) -> bool {
     let Some(cluster_id) = &asked.cluster_id else { return true };
     let is_core = || {
@@ -94,7 +95,8 @@ fn answer(shard: &Rc<Shard>, version: i16) -> ApiVersionsResponse {
     }
 }
 
-/// Clients push metrics where they are asked to: it would be in vain where nobody sees them.
+/// The telemetry APIs are advertised only if HTTP is enabled, because pushed metrics are exposed nowhere
+/// else.
 fn is_advertised(shard: &Shard, key: ApiKey) -> bool {
     let is_telemetry = matches!(key, ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry);
     !is_telemetry || shard.config.http.is_some()
@@ -105,7 +107,8 @@ fn range_of(key: ApiKey) -> ApiVersion {
     ApiVersion { api_key: key as i16, min_version, max_version }
 }
 
-/// Kafka: letters, digits, dots and hyphens, not at either end.
+/// Kafka: a valid name consists of letters, digits, dots and hyphens, and starts and ends with a letter or
+/// digit.
 fn is_name(text: &str) -> bool {
     let bytes = text.as_bytes();
     let alphanumeric = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);

@@ -1,6 +1,6 @@
 //! ConsumerGroupDescribe (69), versions 0-1.
 //!
-//! Consumer groups (KIP-848). 1: which protocol each member speaks (KIP-1099).
+//! Describes groups that use the consumer protocol (KIP-848). v1: each member's protocol type (KIP-1099).
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -63,7 +63,7 @@ pub(crate) fn handle(
     }))
 }
 
-/// Kafka: who may not see all topics of a group sees nothing of it.
+/// Kafka: the members are hidden unless the caller may describe all of the group's topics.
 fn without_secrets(rights: Rights<'_>, group: DescribedGroup) -> DescribedGroup {
     let assignments = group.members.iter().flat_map(|it| [&it.assignment, &it.target_assignment]);
     let assigned = assignments.flat_map(|it| &it.topic_partitions).map(|topic| &topic.topic_name);
@@ -82,7 +82,7 @@ fn without_secrets(rights: Rights<'_>, group: DescribedGroup) -> DescribedGroup 
     }
 }
 
-/// Kafka: a group without a name is none of these, though it may have committed.
+/// Kafka: the empty group id is invalid here, although offsets can be committed under it.
 fn named(group: DescribedGroup) -> Result<DescribedGroup, ErrorCode> {
     if group.group_id.is_empty() { Err(ErrorCode::INVALID_GROUP_ID) } else { Ok(group) }
 }

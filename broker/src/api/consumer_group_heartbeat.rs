@@ -1,7 +1,8 @@
 //! ConsumerGroupHeartbeat (68), versions 0-1.
 //!
-//! The one request of a member of a consumer group (KIP-848): joins, says what it owns, learns what it is assigned, leaves.
-//! 1: regular expressions, and member ids are the client's own.
+//! The only membership request of the consumer protocol (KIP-848): a member uses it to join, report the
+//! partitions it owns, receive its assignment and leave. v1: regex subscriptions and client-generated member
+//! ids.
 
 use std::rc::Rc;
 

@@ -1,7 +1,7 @@
 //! CreateAcls (30), versions 1-3.
 //!
-//! Rules of who may do what. Decided by the cluster's controller; answered when every core goes by them. 1: prefixed patterns
-//! (KIP-290). 2: flexible. 3: rules about users (KIP-373).
+//! Creates ACL bindings. Decided by the controller; the response is sent once every core enforces them. v1:
+//! prefixed patterns (KIP-290). v2: flexible encoding. v3: the User resource type (KIP-373).
 
 use std::rc::Rc;
 
@@ -22,7 +22,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Create
         .creations
         .iter()
         .flat_map(|it| [it.resource_type, it.resource_pattern_type, it.operation, it.permission_type]);
-    // Kafka: what no client can mean closes the connection.
+    // Kafka: code 0 (UNKNOWN) in any field closes the connection.
     if codes.any(|code| code == 0) {
         return Reply::Close(Reason::Undecodable(DecodeError::Null));
     }
@@ -38,7 +38,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Create
     if shard.config.authorizer.is_none() {
         return header.reply(&refused(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER.to_owned())));
     }
-    // Kafka: words that only filters have.
+    // Kafka: ANY and MATCH are valid only in filters.
     let has_filter = asked.creations.iter().any(|it| {
         [it.resource_type, it.operation, it.permission_type].contains(&ANY)
             || [ANY, MATCH].contains(&it.resource_pattern_type)
@@ -51,7 +51,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Create
     Reply::Later(Box::pin(async move {
         match deciding.await {
             Ok(Decided::CreateAcls(answer)) => header.reply(&answer),
-            Ok(other) => unreachable!("ACLs were to be created, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected controller reply to CreateAcls: {other:?}"),
             Err(error) => header.reply(&refused(ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string()))),
         }
     }))

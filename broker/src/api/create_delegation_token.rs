@@ -1,6 +1,7 @@
 //! CreateDelegationToken (38), versions 1-3.
 //!
-//! Something to log in with instead of a password (KIP-48). 3: for somebody else (KIP-373).
+//! Creates a token with which a client can authenticate instead of a password (KIP-48). v3: tokens owned by
+//! another user (KIP-373).
 
 use std::rc::Rc;
 
@@ -16,7 +17,7 @@ use super::{Caller, Reply, Request, random_ids};
 use crate::security::token::proof;
 use crate::shard::Shard;
 
-/// Since which version the answer says who has asked.
+/// The first version whose response includes the token's requester.
 const NAMES_REQUESTER: i16 = 3;
 
 pub(crate) fn handle(
@@ -56,7 +57,7 @@ pub(crate) fn handle(
         let error_code = ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED.0;
         return header.reply(&CreateDelegationTokenResponse { error_code, ..unanswered });
     }
-    // Kafka: what is not positive is the default, which is the most that there is.
+    // Kafka: a lifetime that is not positive selects the default, which is also the maximum.
     let asked_ms = Some(asked.max_lifetime_ms).filter(|ms| *ms > 0).unwrap_or(i64::MAX);
     let deciding = shard.decide(Command::CreateDelegationToken(CreateDelegationToken {
         owner,
@@ -86,7 +87,7 @@ pub(crate) fn handle(
                 ..unanswered
             },
             Ok(Decided::CreateDelegationToken(Err(error))) => refused(error.code),
-            Ok(other) => unreachable!("a token was to be made, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected controller reply to CreateDelegationToken: {other:?}"),
             Err(_) => refused(ErrorCode::KAFKA_STORAGE_ERROR),
         })
     }))

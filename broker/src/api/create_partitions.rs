@@ -1,6 +1,6 @@
 //! CreatePartitions (37), versions 0-3.
 //!
-//! Decided by the cluster's controller; answered when every core knows the partitions.
+//! Decided by the controller. The response is sent once every core knows the new partitions.
 
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -17,7 +17,7 @@ use super::{Caller, Reply, Request};
 use crate::shard::Shard;
 use crate::shard::access::Rights;
 
-/// The first version in which who has used up its quota is refused (KIP-599).
+/// The first version in which a request over the controller mutation quota is rejected (KIP-599).
 const STRICT_FROM: i16 = 3;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<CreatePartitionsRequest>) -> Reply {
@@ -33,16 +33,17 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Create
                 answer.results.extend(denied);
                 header.reply(&answer)
             }
-            Ok(other) => unreachable!("partitions were to be created, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected controller reply to CreatePartitions: {other:?}"),
             Err(error) => {
-                tracing::error!(%error, "partitions cannot be created");
+                tracing::error!(%error, "failed to create partitions");
                 header.reply(&failed(names))
             }
         }
     }))
 }
 
-/// Takes out the topics that the caller may not change. Names that come twice are refused by the controller.
+/// Removes the topics that the caller may not alter and returns their errors. Duplicate names stay; the
+/// controller rejects them.
 fn forbidden(rights: Rights<'_>, asked: &mut CreatePartitionsRequest) -> Vec<CreatePartitionsTopicResult> {
     let mut counts: HashMap<String, usize> = HashMap::new();
     asked.topics.iter().for_each(|topic| *counts.entry(topic.name.clone()).or_default() += 1);

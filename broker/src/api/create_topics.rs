@@ -1,7 +1,8 @@
 //! CreateTopics (19), versions 2-7.
 //!
-//! Decided by the cluster's controller; answered when every core knows the topics. 4: defaults by -1
-//! (KIP-464). 5: the topic's configs in the answer (KIP-525). 7: its id (KIP-516).
+//! Decided by the controller. The response is sent once every core knows the new topics. v4: -1 selects the
+//! broker's defaults (KIP-464). v5: topic configs in the response (KIP-525). v7: topic id in the response
+//! (KIP-516).
 
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -19,7 +20,7 @@ use crate::controller::METADATA_NAME;
 use crate::shard::Shard;
 use crate::shard::access::Rights;
 
-/// The first version in which who has used up its quota is refused (KIP-599).
+/// The first version in which a request over the controller mutation quota is rejected (KIP-599).
 const STRICT_FROM: i16 = 6;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<CreateTopicsRequest>) -> Reply {
@@ -39,16 +40,17 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Create
                 answer.topics.extend(denied);
                 header.reply(&answer)
             }
-            Ok(other) => unreachable!("topics were to be created, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected controller reply to CreateTopics: {other:?}"),
             Err(error) => {
-                tracing::error!(%error, "topics cannot be created");
+                tracing::error!(%error, "failed to create topics");
                 header.reply(&failed(names))
             }
         }
     }))
 }
 
-/// Takes out the topics that the caller may not create. Names that come twice are refused by the controller.
+/// Removes the topics that the caller may not create and returns their errors. Duplicate names stay; the
+/// controller rejects them.
 fn forbidden(rights: Rights<'_>, asked: &mut CreateTopicsRequest) -> Vec<CreatableTopicResult> {
     if rights.show(Operation::Create, Resource::CLUSTER) {
         return Vec::new();
@@ -68,7 +70,7 @@ fn forbidden(rights: Rights<'_>, asked: &mut CreateTopicsRequest) -> Vec<Creatab
     denied.collect()
 }
 
-/// Kafka: who may create a topic may not always know how it is set.
+/// Kafka: a new topic's configs are returned only to a caller with DescribeConfigs on the topic.
 fn hide_settings(rights: Rights<'_>, answer: &mut CreateTopicsResponse) {
     let is_hidden = |topic: &&mut CreatableTopicResult| {
         topic.error_code == 0 && !rights.show(Operation::DescribeConfigs, Resource::topic(&topic.name))

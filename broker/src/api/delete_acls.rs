@@ -1,7 +1,8 @@
 //! DeleteAcls (31), versions 1-3.
 //!
-//! Takes rules back, by filters. Decided by the cluster's controller; answered when no core goes by them any more. 1: prefixed
-//! patterns (KIP-290). 2: flexible. 3: rules about users (KIP-373).
+//! Deletes the ACL bindings that match the filters. Decided by the controller; the response is sent once
+//! every core has dropped them. v1: prefixed patterns (KIP-290). v2: flexible encoding. v3: the User resource
+//! type (KIP-373).
 
 use std::rc::Rc;
 
@@ -22,7 +23,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
         .filters
         .iter()
         .flat_map(|it| [it.resource_type_filter, it.pattern_type_filter, it.operation, it.permission_type]);
-    // Kafka: what no client can mean closes the connection.
+    // Kafka: code 0 (UNKNOWN) in any field closes the connection.
     if codes.any(|code| code == 0) {
         return Reply::Close(Reason::Undecodable(DecodeError::Null));
     }
@@ -43,7 +44,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
     Reply::Later(Box::pin(async move {
         match deciding.await {
             Ok(Decided::DeleteAcls(answer)) => header.reply(&answer),
-            Ok(other) => unreachable!("ACLs were to be deleted, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected controller reply to DeleteAcls: {other:?}"),
             Err(error) => header.reply(&refused(ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string()))),
         }
     }))

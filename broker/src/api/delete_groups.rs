@@ -1,6 +1,6 @@
 //! DeleteGroups (42), versions 0-3.
 //!
-//! Deletes groups that nobody is in, with their offsets (KIP-229). 2: flexible. 3: an error comes with a message.
+//! Deletes empty groups and their offsets (KIP-229). v2: flexible encoding. v3: error messages.
 
 use std::collections::HashSet;
 use std::rc::Rc;

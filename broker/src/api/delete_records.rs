@@ -1,7 +1,8 @@
 //! DeleteRecords (21), versions 0-2.
 //!
-//! Moves the log start offset (KIP-107); -1 stands for the high watermark. Internal topics refuse, and those that are only
-//! compacted. The answer comes when all replicas that are there have followed.
+//! Advances the log start offset (KIP-107); offset -1 means the high watermark. Rejected for internal topics
+//! and for topics with only `cleanup.policy=compact`. The response is sent once all live replicas have
+//! advanced too.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -21,9 +22,9 @@ use crate::partition::{Partition, error_code};
 use crate::promise::promise;
 use crate::shard::{PartitionId, Shard};
 
-/// Stands for the high watermark.
 const TO_HIGH_WATERMARK: i64 = -1;
-/// Followers say where they begin with their next fetch but one.
+/// How often the low watermark is polled. A follower reports its new log start offset in its second fetch
+/// after the change.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DeleteRecordsRequest>) -> Reply {
@@ -68,7 +69,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
     }))
 }
 
-/// Kafka: a topic named twice is answered once, and a partition named twice counts as named last.
+/// Kafka: a topic listed twice appears once in the response, and the last entry for a partition wins.
 fn last_of_each(asked: DeleteRecordsRequest) -> BTreeMap<String, BTreeMap<i32, DeleteRecordsPartition>> {
     let mut topics: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
     for topic in asked.topics {
@@ -87,7 +88,7 @@ fn delete(shard: &Rc<Shard>, id: PartitionId, offset: i64) -> LocalFuture<'stati
     Box::pin(async move { delete_before(&partition?, offset).await })
 }
 
-/// Else the records would be back when another one leads.
+/// Waits until the followers have deleted the records too; otherwise a leader change would bring them back.
 fn wait_for_replicas(
     shard: &Rc<Shard>,
     id: PartitionId,
@@ -111,7 +112,7 @@ fn wait_for_replicas(
     Box::pin(async move { waiting.await.unwrap_or_else(|error| refused(id.index, error)) })
 }
 
-/// Says which offset was meant.
+/// Deletes the records before `offset`. Returns that offset, with -1 resolved to the high watermark.
 async fn delete_before(partition: &Rc<Partition>, offset: i64) -> Result<i64, ErrorCode> {
     partition.check_led()?;
     if !partition.settings.borrow().config.cleanup_delete {
@@ -125,7 +126,8 @@ async fn delete_before(partition: &Rc<Partition>, offset: i64) -> Result<i64, Er
     }
     log.delete_before(offset, host().wall_ms()).map_err(|error| error_code(&error))?;
     partition.notify_offsets();
-    // In a task of its own: it may write a segment, which must not be cancelled when the client disconnects.
+    // Run in a separate task: saving may write a segment, which must not be cancelled when the client
+    // disconnects.
     let ((promise, saved), saving) = (promise(), log.clone());
     host().spawn(
         Class::Append,

@@ -1,6 +1,6 @@
 //! DeleteTopics (20), versions 1-6.
 //!
-//! Decided by the cluster's controller. 6: topics by id (KIP-516).
+//! Decided by the controller. v6: topics by id (KIP-516).
 
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -17,13 +17,13 @@ use super::{Caller, Reply, Request};
 use crate::shard::Shard;
 use crate::shard::access::{Rights, refusal};
 
-/// The first version in which who has used up its quota is refused (KIP-599).
+/// The first version in which a request over the controller mutation quota is rejected (KIP-599).
 const STRICT_FROM: i16 = 5;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DeleteTopicsRequest>) -> Reply {
     let mutator = shard.mutator(caller, &request.client_id, request.header.version >= STRICT_FROM);
     let (header, mut asked) = (request.header, request.body);
-    // Kafka: where nothing can be deleted nobody hears more than that.
+    // Kafka: if topic deletion is disabled, every caller gets that error and authorization is skipped.
     let denied = match shard.config.delete_topic_enable {
         true => forbidden(shard, shard.rights(caller, header.key), &mut asked),
         false => Vec::new(),
@@ -37,17 +37,18 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
                 answer.responses.extend(denied);
                 header.reply(&answer)
             }
-            Ok(other) => unreachable!("topics were to be deleted, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected controller reply to DeleteTopics: {other:?}"),
             Err(error) => {
-                tracing::error!(%error, "topics cannot be deleted");
+                tracing::error!(%error, "failed to delete topics");
                 header.reply(&refused)
             }
         }
     }))
 }
 
-/// Takes out the topics that the caller may not delete, and those that cannot be authorized. The controller's image may
-/// be newer than this core's, so nothing is passed on because it looks absent here.
+/// Removes the topics that the caller may not delete or that cannot be authorized, and returns their errors.
+/// The controller's image may be newer than this core's, so a topic is never passed on merely because it
+/// seems absent here.
 fn forbidden(
     shard: &Shard,
     rights: Rights<'_>,
@@ -63,7 +64,8 @@ fn forbidden(
     let image = shard.image.borrow();
     let mut denied = Vec::new();
     let mut is_passed_on = |name: &Option<String>, id: Uuid| {
-        // The controller refuses these whatever its image holds: duplicates, and both or neither of name and id.
+        // The controller rejects these regardless of its image: duplicates, and entries with both or neither
+        // of name and id.
         if counts[&(name.clone(), id)] > 1 || name.is_some() != id.is_zero() {
             return true;
         }
@@ -77,7 +79,8 @@ fn forbidden(
     denied
 }
 
-/// A topic given by name, or else by id. An id never changes its name, so the check holds for any later image.
+/// Authorizes deleting a topic, identified by name or else by id. An id never changes its name, so the check
+/// holds for any later image.
 fn authorize(
     image: &Image,
     rights: Rights<'_>,
@@ -103,11 +106,11 @@ fn authorize(
         return Err(refused(name, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, Some(message.to_owned())));
     }
     let error = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-    // Kafka: an id is no secret, the name that belongs to it is one.
+    // Kafka: a topic id is not secret, but its name is revealed only to callers that may describe the topic.
     Err(refused(may_see.then_some(topic).or(name), error, refusal(error)))
 }
 
-/// Every topic asked for, when the decision could not be made durable.
+/// Fails every requested topic; used if the controller cannot make its decision durable.
 fn failed(asked: &DeleteTopicsRequest, version: i16) -> DeleteTopicsResponse {
     let error_code = ErrorCode::KAFKA_STORAGE_ERROR.0;
     let by_name = asked.topic_names.iter().map(|name| (Some(name.clone()), Default::default()));

@@ -1,6 +1,7 @@
 //! DescribeAcls (29), versions 1-3.
 //!
-//! Which rules there are of who may do what. 1: prefixed patterns (KIP-290). 2: flexible. 3: rules about users (KIP-373).
+//! Lists the ACL bindings that match a filter. v1: prefixed patterns (KIP-290). v2: flexible encoding. v3:
+//! the User resource type (KIP-373).
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -17,7 +18,7 @@ use crate::shard::access::{NO_AUTHORIZER, refusal};
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeAclsRequest>) -> Reply {
     let (header, asked) = (request.header, request.body);
-    // Kafka: what no client can mean closes the connection.
+    // Kafka: code 0 (UNKNOWN) in any field closes the connection.
     if [asked.resource_type_filter, asked.pattern_type_filter, asked.operation, asked.permission_type]
         .contains(&0)
     {

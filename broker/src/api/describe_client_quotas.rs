@@ -1,6 +1,6 @@
 //! DescribeClientQuotas (48), versions 0-1.
 //!
-//! Quotas by what they hold for (KIP-546). 1: flexible.
+//! Lists the quotas whose entities match a filter (KIP-546). v1: flexible encoding.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -16,10 +16,10 @@ use super::{Caller, Reply, Request};
 use crate::shard::Shard;
 use crate::shard::access::refusal;
 
-/// What one part of an entity has to be.
+/// The condition on one component of a quota entity.
 #[derive(Debug, PartialEq)]
 enum Match<'a> {
-    /// Of this name; without one, that for everybody else.
+    /// Matches this name; `None` matches the default entity.
     Exact(Option<&'a str>),
     Any,
 }

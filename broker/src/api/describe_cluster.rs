@@ -1,7 +1,7 @@
 //! DescribeCluster (60), versions 0-2.
 //!
-//! 1: brokers or controllers can be asked for (KIP-919); this listener knows brokers. 2: fenced brokers
-//! on demand.
+//! v1: the request selects brokers or controllers (KIP-919); a broker listener serves only brokers. v2:
+//! optionally includes fenced brokers.
 
 use std::rc::Rc;
 

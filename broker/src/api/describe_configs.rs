@@ -1,7 +1,8 @@
 //! DescribeConfigs (32), versions 1-4.
 //!
-//! Topics, brokers (an empty broker name: the settings of all) and their loggers, groups and client metrics, which need not
-//! exist. 3: types and documentation (KIP-569). 4: flexible.
+//! Describes the configs of topics, brokers (an empty name means the cluster-wide defaults), broker loggers,
+//! groups and client metrics subscriptions. The last two need not exist. v3: types and documentation
+//! (KIP-569). v4: flexible encoding.
 
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -24,8 +25,8 @@ use crate::shard::access::refusal;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeConfigsRequest>) -> Reply {
     let (header, asked) = (request.header, request.body);
-    // Kafka answers a resource as often as it is asked for; once is enough, for a small request would have a
-    // huge answer else.
+    // Unlike Kafka, describe a repeated resource only once, so that a small request cannot cause a huge
+    // response.
     let rights = shard.rights(caller, header.key);
     let mut seen = HashSet::new();
     let first = asked.resources.iter().filter(|resource| seen.insert(identity(resource)));
@@ -48,7 +49,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
         .reply(&DescribeConfigsResponse { results: results.collect(), ..DescribeConfigsResponse::default() })
 }
 
-/// What tells resources apart: brokers may spell their number in many ways.
+/// The key by which resources are deduplicated. A broker id is parsed, because one number has many spellings.
 fn identity(resource: &DescribeConfigsResource) -> (i8, Result<i32, &str>) {
     let name = resource.resource_name.as_str();
     let is_broker = ResourceKind::from_code(resource.resource_type) == Some(ResourceKind::Broker);
@@ -133,12 +134,12 @@ fn answer(
     resource: &DescribeConfigsResource,
     lines: Vec<Described>,
 ) -> DescribeConfigsResult {
-    // Kafka: no key means every key.
+    // Kafka: an empty key list selects all configs.
     let keys = resource.configuration_keys.as_deref().unwrap_or_default();
     let wanted = |line: &Described| keys.is_empty() || keys.contains(&line.name);
     DescribeConfigsResult {
         error_code: ErrorCode::NONE.0,
-        // Kafka: an empty text where all is well, and not null.
+        // Kafka: on success the message is empty, not null.
         error_message: Some(String::new()),
         resource_type: resource.resource_type,
         resource_name: resource.resource_name.clone(),
@@ -161,7 +162,7 @@ fn said(asked: &DescribeConfigsRequest, line: Described) -> DescribeConfigsResou
         is_sensitive: line.is_sensitive,
         synonyms: synonyms.map(synonym).collect(),
         config_type: line.kind.map_or(0, cluster::setting::Kind::code),
-        // Kafka: loggers have none, and say so unasked.
+        // Kafka: loggers always have an empty documentation string, even if none was requested.
         documentation: Some(line.doc.to_owned())
             .filter(|_| asked.include_documentation || line.source == Source::BrokerLogger),
     }

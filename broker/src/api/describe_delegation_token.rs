@@ -1,6 +1,7 @@
 //! DescribeDelegationToken (41), versions 1-3.
 //!
-//! Which tokens there are, with what it takes to log in with them (KIP-48). 3: who asked for them (KIP-373).
+//! Lists delegation tokens, including the HMAC needed to authenticate with them (KIP-48). v3: each token's
+//! requester (KIP-373).
 
 use std::rc::Rc;
 
@@ -17,7 +18,7 @@ use crate::config::sasl::DelegationTokens;
 use crate::security::token::proof;
 use crate::shard::Shard;
 
-/// Since which version the answer says who has asked for a token.
+/// The first version whose response includes the token's requester.
 const NAMES_REQUESTER: i16 = 3;
 
 pub(crate) fn handle(
@@ -42,14 +43,14 @@ pub(crate) fn handle(
     });
     let asker = caller.principal().to_string();
     let rights = shard.rights(caller, header.key);
-    // Others' tokens are passwords of theirs.
+    // A token is as sensitive as a password, so other users' tokens need an ACL.
     let may_see = |it: &DelegationTokenRecord| {
         let (token, owner) = (ResourceType::DelegationToken, ResourceType::User);
         is_of(it, &asker)
             || rights.show(Operation::Describe, Resource { kind: token, name: &it.token_id })
             || rights.show(Operation::DescribeTokens, Resource { kind: owner, name: &it.owner })
     };
-    // Nobody in particular: everybody.
+    // A null owner list selects all owners.
     let is_asked_for = |it: &&DelegationTokenRecord| {
         owners.as_ref().is_none_or(|owners| owners.iter().any(|one| is_of(it, one))) && may_see(it)
     };
@@ -64,7 +65,7 @@ pub(crate) fn handle(
     header.reply(&DescribeDelegationTokenResponse { tokens, ..Default::default() })
 }
 
-/// Its owner, who asked for it, or somebody who may renew it.
+/// Whether `principal` is the token's owner, its requester or one of its renewers.
 fn is_of(token: &DelegationTokenRecord, principal: &str) -> bool {
     token.owner == principal
         || token.requester == principal

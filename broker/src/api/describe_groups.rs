@@ -1,7 +1,7 @@
 //! DescribeGroups (15), versions 0-6.
 //!
-//! Classic groups. 3: authorised operations (KIP-430). 4: static members (KIP-345). 6: a group that is not there is an error
-//! (KIP-1043).
+//! Describes classic groups. v3: authorized operations (KIP-430). v4: static members (KIP-345). v6: an
+//! unknown group is an error (KIP-1043).
 
 use std::rc::Rc;
 

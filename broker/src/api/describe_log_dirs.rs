@@ -1,8 +1,8 @@
 //! DescribeLogDirs (35), versions 1-5.
 //!
-//! Each directory of `log.dirs`, with the size of the partitions in it (KIP-113). 3: an error for the whole request. 4: the
-//! disk's size and room (KIP-827). 5: whether the directory is cordoned. A partition that moves is in two:
-//! where it is going as its future, with about as many offsets as that lacks.
+//! Lists each directory of `log.dirs` with the sizes of its replicas (KIP-113). v3: top-level error. v4:
+//! total and usable bytes (KIP-827). v5: whether the directory is cordoned. A replica that is being moved is
+//! also listed in its destination, as a future replica with an approximate offset lag.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -59,7 +59,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
     }))
 }
 
-/// What is named twice counts once.
+/// The requested partitions by topic, with repeated topics merged; `None` selects all.
 fn wanted(asked: DescribeLogDirsRequest) -> Wanted {
     let mut wanted = BTreeMap::<String, Vec<i32>>::new();
     for topic in asked.topics? {
@@ -100,7 +100,7 @@ fn offline(path: &Path) -> DescribeLogDirsResult {
     }
 }
 
-// Kafka: whatever the configuration calls it, but for a slash at its end.
+// Kafka: the path is reported as configured, but absolute and without a trailing slash.
 fn absolute(path: &Path) -> String {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     path.components().collect::<PathBuf>().display().to_string()

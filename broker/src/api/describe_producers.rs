@@ -1,6 +1,7 @@
 //! DescribeProducers (61), version 0.
 //!
-//! Who writes to a partition with a producer id, and since where a transaction is open (KIP-664). Followers answer, too.
+//! Lists a partition's idempotent and transactional producers, with the first offset of any open transaction
+//! (KIP-664). Followers serve it too.
 
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -39,7 +40,7 @@ pub(crate) fn handle(
         let invalid = invalid_topic_name(&topic.name)
             .map(|reason| (ErrorCode::INVALID_TOPIC_EXCEPTION, Some(reason)))
             .or_else(denied);
-        // Once each: a small request would have a huge answer else.
+        // Skip duplicates, so that a small request cannot cause a huge response.
         let mut seen = HashSet::new();
         let once = topic.partition_indexes.into_iter().filter(|index| seen.insert(*index));
         let partitions =
@@ -75,9 +76,9 @@ pub(crate) fn handle(
     }))
 }
 
-/// Partitions that are looked at before it is seen whether the answer becomes too large.
+/// Partitions described between checks of the response size.
 const AT_ONCE: usize = 100;
-/// Producers that one answer may name, at 34 bytes each.
+/// Most producers in one response, at 34 bytes each.
 const PRODUCERS_MAX: usize = 5_000_000;
 
 fn refused(partition_index: i32, error: ErrorCode, message: Option<String>) -> PartitionResponse {

@@ -1,7 +1,8 @@
 //! DescribeQuorum (55), versions 0-2.
 //!
-//! Who leads the metadata log, who votes, and how far each has come (KIP-595): this node, alone. 1: when each voter was last
-//! heard of (KIP-836). 2: directories, and where voters are reached (KIP-853).
+//! Describes the metadata quorum's leader, voters and their offsets (KIP-595). On a standalone broker this
+//! node is the only voter. v1: each voter's last fetch time (KIP-836). v2: directory ids and voter endpoints
+//! (KIP-853).
 
 use std::rc::Rc;
 
@@ -62,7 +63,7 @@ fn without_directories(mut answer: DescribeQuorumResponse) -> DescribeQuorumResp
     answer
 }
 
-/// Kafka: nothing else can be asked for, and not more than once.
+/// Kafka: the request must name exactly the metadata partition, once.
 fn is_metadata_log(topics: &[describe_quorum_request::TopicData]) -> bool {
     matches!(topics, [topic] if topic.topic_name == METADATA_NAME
         && matches!(&topic.partitions[..], [partition] if partition.partition_index == 0))

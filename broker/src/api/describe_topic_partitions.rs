@@ -1,7 +1,7 @@
 //! DescribeTopicPartitions (75), version 0.
 //!
-//! As Metadata, but in pages: a cursor says where the next one begins (KIP-966). Topics come by name;
-//! an answer holds no more partitions than asked for and than max.request.partition.size.limit.
+//! Like Metadata, but paginated with a cursor (KIP-966). Topics are sorted by name. A response holds at most
+//! the requested number of partitions, and at most `max.request.partition.size.limit`.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -29,7 +29,7 @@ pub(crate) fn handle(
     let from =
         asked.cursor.as_ref().map_or(("", 0), |cursor| (cursor.topic_name.as_str(), cursor.partition_index));
     let image = shard.image.borrow();
-    // Kafka: where topics are named, the cursor's is one of them.
+    // Kafka: if the request lists topics, the cursor's topic must be one of them.
     let is_asked = asked.topics.is_empty() || asked.topics.iter().any(|topic| topic.name == from.0);
     if asked.cursor.is_some() && (from.1 < 0 || !is_asked) {
         return header.reply(&refused(&asked, ErrorCode::INVALID_REQUEST));
@@ -55,7 +55,7 @@ pub(crate) fn handle(
     header.reply(&by_core(shard, caller, answer))
 }
 
-/// What the caller may do with each topic.
+/// Fills in the caller's authorized operations for each topic.
 fn with_operations(
     rights: Rights<'_>,
     mut answer: DescribeTopicPartitionsResponse,
@@ -67,7 +67,7 @@ fn with_operations(
     answer
 }
 
-/// With cores in the place of this broker, for who is told of them.
+/// Replaces this broker with the owning core's node id, if cores are advertised as nodes to this caller.
 fn by_core(
     shard: &Shard,
     caller: &Caller,
@@ -161,7 +161,7 @@ fn described(
 ) -> DescribeTopicPartitionsResponsePartition {
     let is_online = |id| image.is_online(partition, id, &caller.listener);
     DescribeTopicPartitionsResponsePartition {
-        // Kafka: no leader is no error here.
+        // Kafka: a partition without a leader is not an error in this API.
         error_code: ErrorCode::NONE.0,
         partition_index: partition.index,
         leader_id: if is_online(partition.leader) { partition.leader } else { NO_LEADER },

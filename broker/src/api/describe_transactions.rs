@@ -1,6 +1,6 @@
 //! DescribeTransactions (65), version 0.
 //!
-//! Who writes under a transactional id, and where its transaction stands (KIP-664).
+//! Describes the producer and the transaction state of each transactional id (KIP-664).
 
 use std::future::ready;
 use std::rc::Rc;
@@ -48,7 +48,7 @@ pub(crate) fn handle(
                 Ok(Decided::Describe(Some(found))) => state(rights, id, found),
                 _ if id.is_empty() => refused(id, ErrorCode::INVALID_REQUEST),
                 Ok(Decided::Describe(None)) => refused(id, ErrorCode::TRANSACTIONAL_ID_NOT_FOUND),
-                Ok(other) => unreachable!("a transaction was to be described, the answer is {other:?}"),
+                Ok(other) => unreachable!("unexpected coordinator reply to DescribeTransactions: {other:?}"),
                 Err(error) => refused(id, error),
             });
         }
@@ -60,7 +60,7 @@ fn refused(transactional_id: String, error: ErrorCode) -> TransactionState {
     TransactionState { error_code: error.0, transactional_id, ..TransactionState::default() }
 }
 
-/// With those of its topics that the caller may see.
+/// Builds the response entry, with only the topics that the caller may describe.
 fn state(rights: Rights<'_>, transactional_id: String, found: Described) -> TransactionState {
     let topic = |(topic, partitions): (Box<str>, std::collections::BTreeSet<i32>)| TopicData {
         topic: topic.into(),

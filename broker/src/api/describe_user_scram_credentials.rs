@@ -1,6 +1,6 @@
 //! DescribeUserScramCredentials (50), version 0.
 //!
-//! Which users have a password, of which kind; nothing of the password itself (KIP-554).
+//! Lists users' SCRAM mechanisms and iteration counts, never the credentials themselves (KIP-554).
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -26,7 +26,7 @@ pub(crate) fn handle(
         return request.header.reply(&denied(request.body));
     }
     let image = shard.image.borrow();
-    // How often each is asked for. Nobody in particular: everybody.
+    // How often each user is listed. An empty list selects all users.
     let mut users: BTreeMap<&str, usize> = BTreeMap::new();
     for user in request.body.users.iter().flatten() {
         *users.entry(&user.name).or_default() += 1;
@@ -38,7 +38,7 @@ pub(crate) fn handle(
     request.header.reply(&DescribeUserScramCredentialsResponse { results, ..Default::default() })
 }
 
-/// Kafka: whoever asks for all users gets no answer at all; here this one.
+/// The response for an unauthorized caller. Kafka: sends no response at all if the request is for all users.
 fn denied(asked: DescribeUserScramCredentialsRequest) -> DescribeUserScramCredentialsResponse {
     let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
     let users = asked.users.into_iter().flatten().map(|_| DescribeUserScramCredentialsResult {

@@ -1,6 +1,6 @@
 //! ElectLeaders (43), versions 0-2.
 //!
-//! Decided by the cluster's controller. 1: also leaders that may lack records (KIP-460). 2: flexible.
+//! Decided by the controller. v1: unclean elections (KIP-460). v2: flexible encoding.
 
 use std::rc::Rc;
 
@@ -27,7 +27,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ElectL
     Reply::Later(Box::pin(async move {
         match deciding.await {
             Ok(Decided::ElectLeaders(answer)) => header.reply(&answer),
-            Ok(other) => unreachable!("leaders were to be elected, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected controller reply to ElectLeaders: {other:?}"),
             Err(_) => header.reply(&ElectLeadersResponse {
                 error_code: ErrorCode::KAFKA_STORAGE_ERROR.0,
                 ..ElectLeadersResponse::default()
@@ -45,7 +45,7 @@ fn denied(asked: ElectLeadersRequest, version: i16) -> ElectLeadersResponse {
         partition_result: it.partitions.into_iter().map(partition).collect(),
     });
     ElectLeadersResponse {
-        // Version 0 has errors of partitions only.
+        // Version 0 has only per-partition errors.
         error_code: if version == 0 { 0 } else { error.0 },
         replica_election_results: topics.collect(),
         ..ElectLeadersResponse::default()

@@ -1,7 +1,8 @@
 //! EndTxn (26), versions 0-5.
 //!
-//! A transaction is committed or aborted; answered when that is on stable storage, whereas its partitions learn of it afterwards. 2: a
-//! producer that was replaced hears of it by an error of its own. 3: flexible. 5: the next transaction has another epoch (KIP-890).
+//! Commits or aborts a transaction. The response is sent once the decision is durable; the markers are
+//! written to the partitions afterwards. v2: PRODUCER_FENCED. v3: flexible encoding. v5: the producer epoch
+//! is bumped for the next transaction (KIP-890).
 
 use std::rc::Rc;
 

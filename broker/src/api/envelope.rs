@@ -1,5 +1,5 @@
-//! Envelope (58), version 0, as a member of a cluster sends it: a request that only the controller can serve is
-//! forwarded whole, and authorized there. Envelopes that clients send are not served.
+//! Envelope (58), version 0, as sent by a cluster member. A request that only the controller can serve is
+//! forwarded unchanged and authorized there. Envelope requests from clients are not served.
 //!
 //! Kafka: if no controller responds in time, the client gets the API's own response with REQUEST_TIMED_OUT.
 
@@ -20,11 +20,11 @@ use crate::shard::member::forward::FORWARD_TIMEOUT_MAX;
 /// The first version of DeleteTopics that has TOPIC_DELETION_DISABLED.
 const DELETION_DISABLED_FROM: i16 = 3;
 
-/// `frame` is the whole of `request`, as it came.
+/// Forwards `request` to the controller. `frame` holds its raw bytes, including the header.
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>, frame: Bytes) -> Reply {
     let (key, version) = (request.header.key, request.header.version);
     let forwarded = Forwarded { budget: shard.config.request_weight_max(request.body.len()), request };
-    // The controllers know only their own setting.
+    // Check `delete.topic.enable` here, because the controllers know only their own value.
     if key == ApiKey::DeleteTopics && !shard.config.delete_topic_enable {
         let error = match version {
             DELETION_DISABLED_FROM.. => ErrorCode::TOPIC_DELETION_DISABLED,
@@ -40,7 +40,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
                 let parts = vec![Bytes::copy_from_slice(&length.to_be_bytes()), response];
                 Reply::Now(super::Response { parts })
             }
-            // Kafka: the client has to reconnect, and learns the versions again.
+            // Kafka: close the connection, so that the client reconnects and renegotiates versions.
             Err(ErrorCode::UNSUPPORTED_VERSION) => Reply::Close(Reason::UnsupportedVersion),
             Err(error) => forwarded.fail(error),
         }
@@ -49,7 +49,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
 
 struct Forwarded {
     request: Request<Bytes>,
-    /// What its decoded form may weigh.
+    /// The memory budget for decoding the request.
     budget: usize,
 }
 
@@ -58,7 +58,7 @@ impl Forwarded {
         Q::decode(&mut Reader::with_budget(&self.request.body, self.budget), self.request.header.version)
     }
 
-    /// How long the client waits, if the request says.
+    /// The request's own timeout, if its API has one.
     fn timeout(&self) -> Option<Duration> {
         let timeout_ms = match self.request.header.key {
             ApiKey::CreateTopics => self.decode::<m::CreateTopicsRequest>().ok()?.timeout_ms,
@@ -78,7 +78,7 @@ impl Forwarded {
         Some(Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0)))
     }
 
-    /// The response in which everything that was requested has failed.
+    /// Builds a response in which every requested item fails with `error`.
     fn fail(&self, error: ErrorCode) -> Reply {
         let (header, error_code) = (&self.request.header, error.0);
         macro_rules! whole {

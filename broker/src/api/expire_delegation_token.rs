@@ -1,6 +1,6 @@
 //! ExpireDelegationToken (40), versions 1-2.
 //!
-//! A delegation token ends at another time, or at once if that is negative (KIP-48).
+//! Changes a delegation token's expiry time; a negative period expires it immediately (KIP-48).
 
 use std::rc::Rc;
 
@@ -37,7 +37,7 @@ pub(crate) fn handle(
                 ExpireDelegationTokenResponse { expiry_timestamp_ms, ..Default::default() }
             }
             Ok(Decided::RenewDelegationToken(Err(error))) => refused(error.code),
-            Ok(other) => unreachable!("a token was to end at another time, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected controller reply to ExpireDelegationToken: {other:?}"),
             Err(_) => refused(ErrorCode::KAFKA_STORAGE_ERROR),
         })
     }))

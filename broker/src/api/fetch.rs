@@ -1,9 +1,9 @@
 //! Fetch (1), versions 4-18.
 //!
-//! Consumers and followers read. 7: sessions (KIP-227, `fetch_sessions.rs`). 9: leader epochs are checked (KIP-320). 12: flexible,
-//! diverging epochs (KIP-595). 13: topics by id (KIP-516). 16: node endpoints (KIP-951). 18: the
-//! follower's high watermark.
-//! A consumer that says its rack may be sent to a replica there (KIP-392).
+//! Reads records for consumers and followers. v7: fetch sessions (KIP-227, `fetch_sessions.rs`). v9: leader
+//! epoch checks (KIP-320). v12: flexible encoding, diverging epochs (KIP-595). v13: topics by id (KIP-516).
+//! v16: node endpoints (KIP-951). v18: the follower's high watermark. A consumer that sends its rack may be
+//! redirected to a replica in that rack (KIP-392).
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -35,13 +35,14 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
     };
     let admission = admit(shard, &asked, header.version);
     let (shard, caller) = (shard.clone(), caller.clone());
-    // The connection runs these one after the other, so each finds its session as the last one left it.
+    // The connection runs the waiting parts in order, so each fetch sees the session as the previous one left
+    // it.
     Reply::Later(Box::pin(async move {
         let admitted = match admission {
             Admission::Here(admitted) => admitted,
             Admission::Elsewhere(admitted) => admitted.await,
         };
-        let asked = FetchRequestView::parse(&body, header.version).expect("parsed before");
+        let asked = FetchRequestView::parse(&body, header.version).expect("the request was parsed successfully before");
         let fetch = Fetch { shard: &shard, caller: &caller, header: &header, client_id: &client_id, asked };
         let leased = match admitted {
             Ok(()) => fetch.lease().await,
@@ -56,7 +57,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
 
 enum Admission {
     Here(Result<(), ErrorCode>),
-    /// The session lives on another core, which draws the connection there.
+    /// The session is on another core. Calls to that core eventually move the connection there.
     Elsewhere(LocalFuture<'static, Result<(), ErrorCode>>),
 }
 
@@ -77,14 +78,14 @@ fn admit(shard: &Rc<Shard>, asked: &FetchRequestView<'_>, version: i16) -> Admis
 
 /// The first version that names topics by id.
 const IDS_FROM: i16 = 13;
-/// Kafka: before this version a client does not know that it may read from a follower.
+/// Kafka: clients before this version cannot fetch from a follower.
 const FOLLOWER_READS_FROM: i16 = 11;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// No session now or after.
+    /// A full fetch that neither uses nor creates a session.
     Sessionless,
-    /// A session may begin with the response.
+    /// A full fetch that may create a session.
     Opening,
     Incremental,
 }
@@ -98,7 +99,7 @@ struct Fetch<'a> {
 }
 
 impl Fetch<'_> {
-    /// The fetcher of the session or else of the connection, with the request's partitions in it.
+    /// Leases the session's fetcher, or else the connection's, and applies the request's partitions to it.
     async fn lease(&self) -> Result<(Lease, Kind), ErrorCode> {
         let (shard, id, epoch) = (self.shard, self.asked.session_id, self.asked.session_epoch);
         if !matches!(epoch, FINAL_EPOCH | INITIAL_EPOCH) {
@@ -107,7 +108,8 @@ impl Fetch<'_> {
             if !lease.fetcher().members.is_empty() {
                 return Ok((lease, Kind::Incremental));
             }
-            // Kafka: the request is served once more, without a session, even what it also forgets.
+            // Kafka: the session is now empty. Serve the request as a full, sessionless fetch, including
+            // partitions that it also lists as forgotten.
         }
         if id != 0 {
             close_session(shard, id);
@@ -126,7 +128,8 @@ impl Fetch<'_> {
         let reply = if !is_valid {
             response::refused_whole(shard, header, &self.asked)
         } else if wait_ms > 0 {
-            // Kafka: nothing is said, and the session goes on as if nothing had been asked.
+            // Kafka: a throttled fetch gets an empty response, and the session continues as if the fetch had
+            // not happened.
             response::empty(shard, header, ErrorCode::NONE, session_id, wait_ms)
         } else {
             match kind {
@@ -135,7 +138,8 @@ impl Fetch<'_> {
                 Kind::Opening => session_id = self.open_session(members).await,
                 Kind::Incremental => members.select_news(),
             }
-            // Who is told of cores has to ask for them.
+            // Omit leader endpoints for followers, and for clients that see cores as nodes; those must send
+            // Metadata.
             let caller = Some(caller).filter(|it| !self.is_follower() && shard.core_nodes(it).is_none());
             response::partitions(shard, caller, header, session_id, members)
         };
@@ -143,7 +147,7 @@ impl Fetch<'_> {
         let is_oversized = members.is_oversized();
         match session_id {
             0 if is_oversized => drop(lease),
-            // As after an eviction, its client goes on with a full request.
+            // As after an eviction, the client continues with a full fetch.
             id if is_oversized => close_session(shard, id),
             0 => caller.left_waiting.keep(lease),
             id => lease.put_back(fetch_sessions::home(id, shard.cores), id).await,
@@ -151,13 +155,14 @@ impl Fetch<'_> {
         reply
     }
 
-    /// Reads until there is enough for a response, or the wait ends. False: the whole request is refused.
+    /// Reads until `min_bytes` are available or `max_wait_ms` elapses. Returns false if the entire request is
+    /// rejected.
     async fn read(&self, fetcher: &mut Fetcher) -> bool {
         let Self { shard, caller, asked, .. } = self;
         let bytes_max = asked.max_bytes.min(self.bytes_max());
         let isolation_is_known = matches!(asked.isolation_level, 0 | 1);
         let metadata_version = shard.reads.metadata_version();
-        // Kafka: an unknown isolation level is refused, unless nothing can be read anyway.
+        // Kafka: an unknown isolation level is rejected, unless no partition is readable anyway.
         let is_refused = self.route(fetcher, bytes_max < 0, !isolation_is_known) && !isolation_is_known;
         let wait = Duration::from_millis(u64::try_from(asked.max_wait_ms).unwrap_or(0));
         let goal = Goal {
@@ -182,7 +187,7 @@ impl Fetch<'_> {
         let Self { shard, caller, asked, .. } = self;
         let follower = self.is_follower().then_some((asked.replica_id, asked.replica_epoch));
         let needs_leader = self.header.version < FOLLOWER_READS_FROM;
-        // Kafka: who says no rack is served by the leader.
+        // Kafka: a consumer without a rack is served by the leader.
         let rack =
             Some(asked.rack_id).filter(|rack| !rack.is_empty() && shard.config.replication.serves_near);
         let rack = rack.map(String::from_utf8_lossy);
@@ -197,7 +202,7 @@ impl Fetch<'_> {
         };
         let mut may_read = may_read(self.rights(), self.is_follower());
         let resolve = |key: &Key| {
-            // Order: whether a partition exists is a secret from a caller who may not read it.
+            // Order: authorize first, so that an unauthorized caller cannot learn whether a partition exists.
             if !may_read(&key.topic) {
                 return Err(Refusal::Hidden(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
             }
@@ -207,12 +212,13 @@ impl Fetch<'_> {
             }
             Ok(Route { id, near: rack.as_deref().and_then(|rack| shard.nearer(id, rack)).unwrap_or(-1) })
         };
-        // An audit log of allowed operations has lines for every fetch.
+        // If allowed operations are audited, every fetch must be authorized again so that it is logged.
         let is_audited = !self.rights().are_all() && shard.config.audit_log.takes(true, true);
         fetcher.route(terms, resolves_all || is_audited, resolve)
     }
 
-    /// Most bytes of a response. Kafka: no more than the client's quota would ever let through.
+    /// The size limit of a response. Kafka: it is capped at the most that the client's quota could ever
+    /// allow.
     fn bytes_max(&self) -> i32 {
         let bytes_max = self.shard.config.fetch_max_bytes;
         if self.is_follower() || !self.shard.quotas.are_set() {
@@ -222,7 +228,8 @@ impl Fetch<'_> {
         i32::try_from(allowed).map_or(bytes_max, |max| max.min(bytes_max))
     }
 
-    /// How long the client has to wait before it gets what was found. Brokers with replicas have no quota.
+    /// How long the client is throttled instead of receiving the records. Followers are exempt from client
+    /// quotas.
     fn throttle_time_ms(&self, members: &Members) -> i32 {
         if self.is_follower() {
             self.caller.account.forgive();
@@ -233,7 +240,7 @@ impl Fetch<'_> {
         self.shard.take_fetched(self.caller, self.client_id, members.bytes())
     }
 
-    /// The id of a new session of these members; 0 if the cache has no slot.
+    /// Creates a fetch session for these partitions. Returns its id, or 0 if the session cache is full.
     async fn open_session(&self, members: &mut Members) -> i32 {
         let is_follower =
             self.is_follower() && self.rights().allow(Operation::ClusterAction, Resource::CLUSTER);
@@ -253,12 +260,12 @@ impl Fetch<'_> {
         id
     }
 
-    /// A core of a follower like this broker asks for partitions of one core here: its session begins there,
-    /// and draws the connection after it.
+    /// Chooses the core for a new session. Each core of a Millstream follower fetches the partitions of one
+    /// core here, so the session is created on that core and the connection later moves there.
     fn session_home(&self, members: &Members) -> usize {
         let shard = self.shard;
         let owner = |key: &Key| match key.topic {
-            // It may not be known here yet.
+            // The topic may not be in this core's image yet.
             TopicRef::Id(topic) if self.is_follower() => {
                 shard.owner(PartitionId { topic, index: key.partition })
             }
@@ -288,8 +295,8 @@ fn close_session(shard: &Rc<Shard>, id: i32) {
     }
 }
 
-/// Kafka: brokers with replicas need a right of their own, and then none on topics. A topic's partitions
-/// stand together, so each topic is checked once.
+/// Kafka: followers need ClusterAction on the cluster and no topic permissions. A topic's partitions are
+/// adjacent, so each topic is checked once.
 fn may_read(rights: Rights<'_>, is_follower: bool) -> impl FnMut(&TopicRef) -> bool {
     let are_all =
         rights.are_all() || (is_follower && rights.allow(Operation::ClusterAction, Resource::CLUSTER));

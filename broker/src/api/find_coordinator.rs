@@ -1,8 +1,8 @@
 //! FindCoordinator (10), versions 0-6.
 //!
-//! Which broker a group or a transactional id lives on. The topic that keeps them is created when somebody first asks, and the
-//! answer comes when it is there. 1: kinds of keys. 4: several keys (KIP-699). 6: share groups.
-//! Left out: coordinators of share groups; no broker serves them yet.
+//! Finds the broker that coordinates a group or transactional id. The internal topic is created on first use,
+//! and the response waits for that. v1: key types. v4: several keys (KIP-699). v6: share groups, whose
+//! coordinators are not implemented yet.
 
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -46,7 +46,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<FindCo
             let denied = denied(ResourceType::TransactionalId, error);
             return find::<Transactions>(shard, caller, header, keys, denied);
         }
-        SHARE => "Coordinators of share groups are not served yet.",
+        SHARE => "Coordinators of share groups are not supported yet.",
         _ => "Unknown coordinator type.",
     };
     answer(&header, keys, |_| Coordinator {
@@ -55,7 +55,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<FindCo
     })
 }
 
-/// What the caller may not ask for.
+/// The keys that the caller is not authorized for, and the error that they get.
 struct Denied {
     keys: HashSet<String>,
     error: ErrorCode,
@@ -86,7 +86,8 @@ fn find<M: Coordinated>(
     }))
 }
 
-/// Whoever leads the partition that keeps it, as the caller reaches it; nobody, if that is offline.
+/// The leader of the key's coordinator partition, with its endpoint on the caller's listener.
+/// COORDINATOR_NOT_AVAILABLE if the partition is offline.
 fn coordinator<M: Coordinated>(shard: &Shard, caller: &Caller, key: &str) -> Coordinator {
     let image = shard.image.borrow();
     let partition = shard.partition_of::<M>(key).filter(|id| shard.home(*id).is_some());
@@ -122,13 +123,13 @@ fn refused(error: ErrorCode) -> Coordinator {
     Coordinator { node_id: -1, port: -1, error_code: error.0, ..Coordinator::default() }
 }
 
-/// What is found for each key.
+/// Replies with the result of `find` for each key.
 fn answer(header: &Header, keys: Vec<String>, find: impl Fn(&str) -> Coordinator) -> Reply {
     if header.version < SEVERAL_KEYS_FROM {
         let found = find(&keys[0]);
         return header.reply(&FindCoordinatorResponse {
             error_code: found.error_code,
-            // Kafka: spells out each error, and that there is none, where there is one field for all keys.
+            // Kafka: before v4 the error message is always set, to "NONE" on success.
             error_message: match ErrorCode(found.error_code) {
                 ErrorCode::NONE => Some("NONE".to_owned()),
                 ErrorCode::COORDINATOR_NOT_AVAILABLE => Some("The coordinator is not available.".to_owned()),

@@ -1,7 +1,7 @@
 //! GetTelemetrySubscriptions (71), version 0.
 //!
-//! What a client shall push of its own metrics, how often, and under which id (KIP-714). Advertised where metrics are served,
-//! for nobody would see them else.
+//! Returns which metrics a client should push, how often, and under which client instance id (KIP-714).
+//! Advertised only if HTTP is enabled, because pushed metrics are exposed nowhere else.
 
 use std::rc::Rc;
 
@@ -28,7 +28,7 @@ pub(crate) fn handle(
                 accepted_compression_types: CODECS.map(|codec| codec as i8).to_vec(),
                 push_interval_ms: wanted.interval_ms,
                 telemetry_max_bytes,
-                // Totals, as the metrics page shows them: nothing is missing after a push that was lost.
+                // Request cumulative values, as `/metrics` exposes them, so that a lost push loses no counts.
                 delta_temporality: false,
                 requested_metrics: wanted.metrics,
                 ..GetTelemetrySubscriptionsResponse::default()

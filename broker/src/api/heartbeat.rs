@@ -1,7 +1,7 @@
 //! Heartbeat (12), versions 0-4.
 //!
-//! A member of a classic group says that it is there, and learns whether the group is being rebalanced. 3: static members
-//! (KIP-345).
+//! Keeps a classic group member's session alive, and reports whether the group is rebalancing. v3: static
+//! members (KIP-345).
 
 use std::rc::Rc;
 

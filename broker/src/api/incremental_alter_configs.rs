@@ -1,7 +1,8 @@
 //! IncrementalAlterConfigs (44), versions 0-1.
 //!
-//! Single settings of topics, groups, brokers and client metrics, and the levels of loggers. Decided by the cluster's controller; answered when every
-//! core has followed. 1: flexible.
+//! Changes individual configs of topics, groups, brokers and client metrics subscriptions, and logger levels.
+//! Decided by the controller; the response is sent once every core has applied the change. v1: flexible
+//! encoding.
 
 use std::rc::Rc;
 

@@ -1,8 +1,8 @@
 //! InitProducerId (22), versions 0-5.
 //!
-//! Gives an idempotent producer its id, with epoch 0. Of a transactional one its coordinator remembers id and epoch, and shuts out
-//! whoever had them before. 3: a producer may name the id it had (KIP-360); without a transactional id it gets a new one all the
-//! same. 4: a producer that was replaced hears of it by an error of its own.
+//! Allocates a producer id with epoch 0 for an idempotent producer. For a transactional producer, the
+//! coordinator stores id and epoch and fences earlier instances. v3: the producer may send its previous id
+//! (KIP-360), but without a transactional id it still gets a new one. v4: PRODUCER_FENCED.
 
 use std::rc::Rc;
 
@@ -26,7 +26,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<InitPr
         ..InitProducerIdResponse::default()
     };
     let rights = shard.rights(caller, header.key);
-    // Kafka: who may write to any topic may do so without writing anything twice.
+    // Kafka: Write on any topic also permits idempotent writes.
     let (may_have_one, error) = match &asked.transactional_id {
         Some(id) => (
             rights.allow(Operation::Write, Resource::transactional_id(id)),
@@ -72,7 +72,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<InitPr
         let answer = match shard.next_producer_id().await {
             Ok(producer_id) => InitProducerIdResponse { producer_id, ..InitProducerIdResponse::default() },
             Err(error) => {
-                tracing::debug!(%error, "producer ids cannot be allocated");
+                tracing::debug!(%error, "failed to allocate a producer id");
                 refused(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
             }
         };

@@ -1,8 +1,9 @@
 //! JoinGroup (11), versions 0-9.
 //!
-//! Answered when the members are together. 1: rebalance timeout. 4: who joins without a member id is given one to join with
-//! (KIP-394). 5: static members (KIP-345). 7: protocol type (KIP-559). 8: with a reason (KIP-800). 9: a leader may be told
-//! to leave the assignment as it is (KIP-814).
+//! Joins a classic group. The response is sent when the join phase of the rebalance completes. v1: rebalance
+//! timeout. v4: a new member is assigned an id and must rejoin with it (KIP-394). v5: static members
+//! (KIP-345). v7: protocol type (KIP-559). v8: join reason (KIP-800). v9: the leader can be instructed to
+//! skip the assignment (KIP-814).
 
 use std::rc::Rc;
 
@@ -47,7 +48,7 @@ fn refuse(header: &Header, error: ErrorCode) -> Reply {
     header.reply(&JoinGroupResponse { protocol_name, ..refused(error) })
 }
 
-/// Version 7 brought null.
+/// The protocol name of an error response: null from version 7, empty before.
 fn no_protocol(version: i16) -> Option<String> {
     (version < 7).then(String::new)
 }

@@ -1,6 +1,7 @@
 //! LeaveGroup (13), versions 0-5.
 //!
-//! 3: several members at once, static ones by their instance id (KIP-345). 5: with a reason (KIP-800).
+//! Removes members from a group. v3: several members per request, static ones by instance id (KIP-345). v5:
+//! leave reason (KIP-800).
 
 use std::rc::Rc;
 

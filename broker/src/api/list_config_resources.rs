@@ -1,7 +1,8 @@
 //! ListConfigResources (74), versions 0-1.
 //!
-//! What can be configured: every topic, every broker and its loggers, the groups that have settings of their own, and client
-//! metrics. 0: client metrics only. 1: any kinds, all of them if none is named (KIP-1142).
+//! Lists the configurable resources: topics, brokers, broker loggers, groups that have config overrides, and
+//! client metrics subscriptions. v0: client metrics only. v1: the requested resource types, or all if none is
+//! listed (KIP-1142).
 
 use std::rc::Rc;
 
@@ -33,7 +34,7 @@ pub(crate) fn handle(
     header.reply(&ListConfigResourcesResponse { config_resources, ..Default::default() })
 }
 
-/// Each kind once; `None` if one is unknown.
+/// The requested resource types without duplicates; `None` if one is unknown.
 fn kinds(version: i16, asked: &[i8]) -> Option<Vec<ResourceKind>> {
     if version == 0 {
         return Some(vec![ResourceKind::ClientMetrics]);

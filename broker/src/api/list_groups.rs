@@ -1,6 +1,6 @@
 //! ListGroups (16), versions 0-5.
 //!
-//! Every group of every core. 4: by state (KIP-518). 5: by type (KIP-848).
+//! Lists the groups of all cores. v4: state filter (KIP-518). v5: type filter (KIP-848).
 
 use std::rc::Rc;
 
@@ -37,13 +37,13 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListGr
     }))
 }
 
-/// Kafka: all groups of those partitions that could be asked, and the first error of the others.
+/// Kafka: returns the groups of the coordinator partitions that responded, and the first error of the others.
 fn answer(asked: Vec<Answered<Groups>>) -> ListGroupsResponse {
     let mut answer = ListGroupsResponse::default();
     for listed in asked {
         match listed {
             Ok(GroupReply::ListGroups(groups)) => answer.groups.extend::<Vec<ListedGroup>>(groups),
-            Ok(other) => unreachable!("groups were to be listed, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected coordinator reply to ListGroups: {other:?}"),
             Err(error) if answer.error_code == ErrorCode::NONE.0 => answer.error_code = error.0,
             Err(_) => {}
         }

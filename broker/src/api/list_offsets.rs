@@ -1,9 +1,10 @@
 //! ListOffsets (2), versions 1-11.
 //!
-//! -1 latest, -2 earliest, -3 greatest timestamp (7, KIP-734), -4 earliest local (8, KIP-405), -5 latest
-//! tiered (9), -6 earliest pending upload (11); from 0 on the first offset whose timestamp is no less.
-//! Nothing is tiered here: -5 and -6 answer -1. 2: isolation level; what a reader of committed records cannot read
-//! yet is not there for it. 4: leader epochs.
+//! Looks up an offset by timestamp. A timestamp of 0 or more finds the first record at or after that time.
+//! Special values: -1 latest, -2 earliest, -3 max timestamp (v7, KIP-734), -4 earliest local (v8, KIP-405),
+//! -5 latest tiered (v9), -6 earliest pending upload (v11). There is no tiered storage, so -5 and -6 return
+//! -1. v2: isolation level; `read_committed` sees only offsets below the last stable offset. v4: leader
+//! epochs.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -28,15 +29,15 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
-/// A consumer asks, and not a broker.
+/// The replica id that consumers send.
 const CONSUMER: i32 = -1;
-/// A tool asks how far one copy is, whoever leads.
+/// The replica id of debugging tools, which may query any replica and not only the leader.
 const DEBUGGER: i32 = -2;
 
 const LEADER_EPOCHS_FROM: i16 = 4;
 const OFFSET_NOT_AVAILABLE_FROM: i16 = 5;
 
-/// What one partition's owner needs.
+/// The lookup that is sent to a partition's owning core.
 struct Ask {
     partition: ListOffsetsPartition,
     reader: Reader,
@@ -94,7 +95,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListOf
     }))
 }
 
-/// Kafka: an isolation level that does not exist is refused partition by partition, as they were asked.
+/// Kafka: an invalid isolation level fails each requested partition.
 fn refused_whole(asked: &ListOffsetsRequest) -> ListOffsetsResponse {
     let topics = asked.topics.iter().map(|topic| ListOffsetsTopicResponse {
         name: topic.name.clone(),
@@ -107,7 +108,7 @@ fn refused_whole(asked: &ListOffsetsRequest) -> ListOffsetsResponse {
     ListOffsetsResponse { topics: topics.collect(), ..ListOffsetsResponse::default() }
 }
 
-/// Each topic and each partition of it once; None for a partition that was asked for twice.
+/// The requested partitions by topic; `None` for a partition that is listed twice.
 type Once = BTreeMap<String, BTreeMap<i32, Option<ListOffsetsPartition>>>;
 
 fn one_of_each(asked: ListOffsetsRequest) -> Once {
@@ -159,7 +160,7 @@ async fn find(partition: &Rc<Partition>, whole: &Ask) -> Result<ListOffsetsParti
         partition.check_led()?;
     }
     let end = partition.readable_end(&log, whole.reader);
-    // A new leader's high watermark may be behind what its predecessor has shown.
+    // A new leader's high watermark may be below the one that the previous leader exposed.
     let may_be_more = whole.reader != Reader::Follower && !partition.knows_its_end(&log);
     if asked.timestamp == LATEST && may_be_more {
         return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
@@ -182,7 +183,7 @@ async fn find(partition: &Rc<Partition>, whole: &Ask) -> Result<ListOffsetsParti
                 Err(error) => return Err(partition.unreadable(&log, &error).await),
             };
             match found {
-                // Kafka: where no record has a time, the first is the one with the greatest.
+                // Kafka: if no record has a timestamp, the first record counts as having the greatest.
                 None if asked.timestamp == MAX_TIMESTAMP && log.start_offset() < end => {
                     earliest(&log, latest_epoch)
                 }

@@ -1,6 +1,7 @@
 //! ListPartitionReassignments (46), version 0.
 //!
-//! Replicas that are on their way to other brokers: none, since there are no others yet.
+//! Lists the reassignments in progress. A standalone broker has none; a cluster member forwards the request
+//! to the controller.
 
 use std::rc::Rc;
 

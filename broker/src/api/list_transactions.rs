@@ -1,6 +1,7 @@
 //! ListTransactions (66), versions 0-2.
 //!
-//! Transactional ids of every core (KIP-664). 1: transactions that have been open for long. 2: ids that match a pattern.
+//! Lists the transactional ids of all cores (KIP-664). v1: filter by transaction duration. v2: filter by id
+//! pattern.
 
 use std::rc::Rc;
 
@@ -53,7 +54,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListTr
     }))
 }
 
-/// Kafka: while any of them is being read, the answer is an error.
+/// Kafka: the response has an error while any coordinator partition is still loading.
 fn answer(asked: Vec<Answered<Transactions>>) -> ListTransactionsResponse {
     let mut answer = ListTransactionsResponse::default();
     for listed in asked {
@@ -67,7 +68,7 @@ fn answer(asked: Vec<Answered<Transactions>>) -> ListTransactionsResponse {
                     };
                 answer.transaction_states.extend(ids.into_iter().map(state));
             }
-            Ok(other) => unreachable!("transactions were to be listed, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected coordinator reply to ListTransactions: {other:?}"),
             Err(error) => answer.error_code = error.0,
         }
     }

@@ -1,9 +1,11 @@
 //! Metadata (3), versions 0-13.
 //!
-//! 1: null asks for all topics, an empty list for none. 4: auto-creation can be declined. 8: authorised
-//! operations (KIP-430). 10: topic ids (KIP-516). 12: topics can be asked by id. 13: top-level error.
-//! The answer that has a topic created is always UNKNOWN_TOPIC_OR_PARTITION: clients ask again. Where any topic
-//! is asked by id, names count for nothing, as in Kafka.
+//! v1: a null topic list selects all topics, an empty list none. v4: the client can decline auto-creation.
+//! v8: authorized operations (KIP-430). v10: topic ids (KIP-516). v12: lookup by topic id. v13: top-level
+//! error.
+//!
+//! A request that triggers auto-creation always gets UNKNOWN_TOPIC_OR_PARTITION, and the client retries. If
+//! any topic is requested by id, topics requested by name are ignored, as in Kafka.
 
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -42,7 +44,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Metada
     let (image, rights) = (shard.image.borrow(), shard.rights(caller, header.key));
     let operations = operations(&header, &asked);
     let topics = match &asked.topics {
-        // Version 0 has no null: an empty list asks for all.
+        // Version 0 has no null list, so an empty list selects all topics.
         Some(topics) if !topics.is_empty() || header.version > 0 => topics,
         _ if rights.are_all() => {
             return header.reply_shared(whole(shard, caller, &image, &header, operations));
@@ -67,7 +69,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Metada
     header.reply(&answer)
 }
 
-/// All topics, encoded.
+/// The encoded response body for all topics, cached per metadata offset.
 fn whole(
     shard: &Shard,
     caller: &Caller,
@@ -87,7 +89,7 @@ fn whole(
     })
 }
 
-/// Whether the caller wants to know what it may do.
+/// Which authorized operations the request wants included.
 #[derive(Clone, Copy)]
 struct Operations {
     of_topics: bool,
@@ -146,7 +148,7 @@ fn answer(
     answer
 }
 
-/// Each core in the place of this broker.
+/// Replaces this broker with one node per core.
 fn tell_of_cores(cores: &CoreNodes<'_>, image: &Image, here: i32, answer: &mut MetadataResponse) {
     let rack = answer.brokers.iter().find(|broker| broker.node_id == here).and_then(|it| it.rack.clone());
     answer.brokers.retain(|broker| broker.node_id != here);
@@ -169,7 +171,7 @@ fn tell_of_cores(cores: &CoreNodes<'_>, image: &Image, here: i32, answer: &mut M
     }
 }
 
-/// Kafka: clients of version 0 look up each replica among the brokers, and fail if it is not there.
+/// Kafka: version 0 clients fail on a replica that is not in the broker list, so such replicas are omitted.
 fn leave_out_absent(answer: &mut MetadataResponse) {
     let is_listed = |id: &i32| answer.brokers.iter().any(|broker| broker.node_id == *id);
     for partition in answer.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
@@ -181,7 +183,8 @@ fn leave_out_absent(answer: &mut MetadataResponse) {
     }
 }
 
-/// Ids before version 12, or neither an id nor a name.
+/// Returns the error for an invalid request: one with topic ids before version 12, or with neither an id nor
+/// a name.
 fn nonsense(asked: &MetadataRequest, version: i16) -> Option<ErrorCode> {
     let topics = asked.topics.as_deref().unwrap_or_default();
     let by_id = topics.iter().any(|topic| !topic.topic_id.is_zero());
@@ -202,7 +205,7 @@ fn refused(asked: &MetadataRequest, error: ErrorCode) -> MetadataResponse {
     MetadataResponse { topics: topics.collect(), error_code: error.0, ..MetadataResponse::default() }
 }
 
-/// What is named twice counts once. Else a small request had a huge answer.
+/// Removes duplicates, so that a small request cannot cause a huge response.
 fn one_of_each(topics: &[MetadataRequestTopic]) -> Vec<&MetadataRequestTopic> {
     let by_id = topics.iter().any(|topic| !topic.topic_id.is_zero());
     let mut seen = HashSet::with_capacity(topics.len());
@@ -214,7 +217,8 @@ fn one_of_each(topics: &[MetadataRequestTopic]) -> Vec<&MetadataRequestTopic> {
     topics.filter(|topic| seen.insert(called(topic))).collect()
 }
 
-/// One topic asked for by name or id. Nobody hears of a topic that he may not see whether there is one of that name; of an id he does.
+/// Describes one topic, requested by name or id. An unauthorized caller cannot learn whether a topic name
+/// exists, but can learn whether an id does.
 fn one(
     image: &Image,
     caller: &Caller,
@@ -229,7 +233,7 @@ fn one(
         topic_id: asked.topic_id,
         ..MetadataResponseTopic::default()
     };
-    // Java's clients name a topic asked by id with an empty text, not null.
+    // For a topic requested by id, the Java client sends an empty name instead of null.
     let Some(name) = asked.name.as_ref().filter(|_| asked.topic_id.is_zero()) else {
         return match image.topics.by_id(asked.topic_id) {
             Some(topic) if may_see(&topic.name) => known(image, caller, topic),
@@ -253,7 +257,8 @@ fn one(
 
 const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 
-/// Those of the absent topics that the caller may have created. Of the others it hears that it may not.
+/// Returns the missing topics that the caller may auto-create. Those that it may not create get
+/// TOPIC_AUTHORIZATION_FAILED in `results`.
 fn creatable(
     rights: Rights<'_>,
     mut absent: Vec<String>,
@@ -308,8 +313,8 @@ fn described(image: &Image, caller: &Caller, partition: &Partition) -> MetadataR
     }
 }
 
-/// In the background, as Kafka: the client asks again. One command for all, and not for more than a little:
-/// what is left is created when it is asked for again.
+/// Creates missing topics in the background, as Kafka does; the client retries. One command creates at most
+/// `CREATED_PARTITIONS_MAX` partitions, and the remaining topics are created on later retries.
 fn auto_create(shard: &Rc<Shard>, caller: &Caller, client_id: &[u8], mut names: Vec<String>) {
     let config = &shard.config;
     let partitions = usize::try_from(config.num_partitions).unwrap_or(1).max(1);
@@ -319,7 +324,7 @@ fn auto_create(shard: &Rc<Shard>, caller: &Caller, client_id: &[u8], mut names: 
             OFFSETS_TOPIC => Groups::topic(config),
             TRANSACTIONS_TOPIC => Transactions::topic(config),
             _ => {
-                shard.tell_uncreated(&internal, "what it is for is not supported yet");
+                shard.tell_uncreated(&internal, "the feature that uses this internal topic is not supported yet");
                 continue;
             }
         };
@@ -333,7 +338,7 @@ fn auto_create(shard: &Rc<Shard>, caller: &Caller, client_id: &[u8], mut names: 
     shard.create_for_client(topics, Creator { caller, client_id, mutator });
 }
 
-/// Partitions that one request may have created by asking for topics that do not exist.
+/// Most partitions that one request may auto-create.
 const CREATED_PARTITIONS_MAX: usize = 256;
 
 #[cfg(test)]
@@ -353,7 +358,7 @@ mod tests {
         let names = [topic(0, Some("a")), topic(0, Some("b")), topic(0, Some("a"))];
         assert_eq!(one_of_each(&names), [&names[0], &names[1]]);
         let mixed = [topic(1, None), topic(0, Some("a")), topic(2, Some("")), topic(1, Some("b"))];
-        assert_eq!(one_of_each(&mixed), [&mixed[0], &mixed[2]], "names count for nothing beside ids");
+        assert_eq!(one_of_each(&mixed), [&mixed[0], &mixed[2]], "names are ignored if any topic has an id");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! OffsetCommit (8), versions 2-10.
 //!
-//! Where a group will go on reading; answered when it is on stable storage. 6: leader epochs (KIP-320). 7: static members
-//! (KIP-345). 9: members of consumer groups with their epoch (KIP-848). 10: topics by id.
+//! Commits a group's offsets. The response is sent once they are durable. v6: leader epochs (KIP-320). v7:
+//! static members (KIP-345). v9: member epochs of the consumer protocol (KIP-848). v10: topics by id.
 
 use std::rc::Rc;
 

@@ -1,6 +1,6 @@
 //! OffsetDelete (47), version 0.
 //!
-//! Forgets what a group has committed for topics that it no longer reads (KIP-496).
+//! Deletes a group's committed offsets for topics to which it is no longer subscribed (KIP-496).
 
 use std::rc::Rc;
 
@@ -67,7 +67,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Offset
     }))
 }
 
-/// What is there of a topic, and what is not.
+/// Splits a topic's partitions into those that exist and those that do not.
 fn split(
     shard: &Shard,
     topic: OffsetDeleteRequestTopic,

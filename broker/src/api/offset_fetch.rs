@@ -1,8 +1,8 @@
 //! OffsetFetch (9), versions 1-10.
 //!
-//! Where groups go on reading. 2: null asks for all that was committed; errors of the whole. 5: leader epochs. 7: only what no
-//! transaction has pending. 8: several groups (KIP-709). 9: members of consumer groups with their epoch (KIP-848). 10:
-//! topics by id.
+//! Returns groups' committed offsets. v2: a null topic list selects all topics; top-level error. v5: leader
+//! epochs. v7: `require_stable`, which excludes offsets pending in a transaction. v8: several groups
+//! (KIP-709). v9: member epochs of the consumer protocol (KIP-848). v10: topics by id.
 
 use std::rc::Rc;
 
@@ -58,8 +58,9 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Offset
             groups.into_iter().map(|it| fetch(&shard, &caller, asker.clone(), it, require_stable)).collect()
         }
     };
-    // A member answers from below the high watermark, and so would miss a commit that precedes this request on its
-    // connection. The waiting part runs only when earlier requests have their responses.
+    // A cluster member reads offsets below the high watermark, so it would miss a commit that precedes this
+    // request on the same connection. In that case start in the waiting part, which runs only after earlier
+    // requests have their responses.
     let is_behind_write = caller.offset_writes.get() > 0 && shard.member().is_some();
     let begun = if is_behind_write { Err(begin) } else { Ok(begin()) };
     let shard = shard.clone();
@@ -93,7 +94,8 @@ fn only_group(asked: OffsetFetchRequest) -> OffsetFetchRequestGroup {
     OffsetFetchRequestGroup { group_id: asked.group_id, topics, ..OffsetFetchRequestGroup::default() }
 }
 
-/// One group's offsets. Topics asked by an id that nobody knows are answered here, and those that the caller may not see.
+/// Fetches one group's offsets. Unknown topic ids and unauthorized topics fail here, without reaching the
+/// coordinator.
 fn fetch(
     shard: &Rc<Shard>,
     caller: &Caller,
@@ -106,7 +108,7 @@ fn fetch(
     let may_see_group = rights.allow(Operation::Describe, Resource::group(&id));
     let failed = (version < ERRORS_OF_THE_WHOLE_FROM).then(|| group.topics.clone().unwrap_or_default());
     let mut withheld = Vec::new();
-    // Those of a group that was asked for everything are judged when they are known.
+    // If all topics are requested, they are authorized after the coordinator has returned them.
     let named = group.topics.take().filter(|_| may_see_group);
     let asks_for_all = named.is_none();
     group.topics = named.map(|topics| visible(&shard.image.borrow(), rights, version, topics, &mut withheld));
@@ -125,7 +127,7 @@ fn fetch(
             },
         };
         match failed {
-            // Version 1 knows only errors of partitions.
+            // Version 1 has only per-partition errors.
             Some(topics) if fetched.error_code != 0 => {
                 let error = ErrorCode(fetched.error_code);
                 fetched.topics = topics.into_iter().map(|topic| refused_topic(topic, error)).collect();
@@ -141,7 +143,7 @@ fn fetch(
     })
 }
 
-/// Of topics that were asked for those of which the group is asked.
+/// Returns the topics to send to the coordinator. The others are added to `withheld` with their errors.
 fn visible(
     image: &Image,
     rights: Rights<'_>,
@@ -181,7 +183,7 @@ fn refused_topic(topic: OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFet
     }
 }
 
-/// Topics that are gone have no id, and are left out.
+/// Fills in topic ids. Deleted topics have none and are omitted.
 fn name_by_id(image: &Image, group: &mut OffsetFetchResponseGroup) {
     group.topics.retain_mut(|topic| {
         if topic.topic_id.is_zero() {
@@ -191,7 +193,7 @@ fn name_by_id(image: &Image, group: &mut OffsetFetchResponseGroup) {
     });
 }
 
-/// The answer up to version 7.
+/// Converts to the single-group response of versions up to 7.
 fn flat(group: OffsetFetchResponseGroup) -> OffsetFetchResponse {
     let partition = |it: OffsetFetchResponsePartitions| OffsetFetchResponsePartition {
         partition_index: it.partition_index,

@@ -1,7 +1,7 @@
 //! OffsetForLeaderEpoch (23), versions 2-4.
 //!
-//! Where an epoch ended here: how a consumer notices that history changed under it (KIP-320).
-//! An epoch that is not known answers -1 and -1, without an error.
+//! Returns the end offset of a leader epoch, with which a consumer detects log truncation (KIP-320). An
+//! unknown epoch returns epoch -1 and offset -1, without an error.
 
 use std::rc::Rc;
 
@@ -26,7 +26,7 @@ pub(crate) fn handle(
         return refused;
     }
     let rights = shard.rights(caller, header.key);
-    // Kafka: for brokers with replicas; else as for readers.
+    // Kafka: followers have ClusterAction; other callers need Describe on each topic.
     let sees_all = rights.show(Operation::ClusterAction, Resource::CLUSTER);
     let mut answer = OffsetForLeaderEpochResponse::default();
     let (mut works, mut places) = (Vec::new(), Vec::new());

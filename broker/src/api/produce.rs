@@ -1,8 +1,8 @@
-//! Produce (0), versions 3-13; 0-2 are advertised and refused, as Kafka does for librdkafka's sake.
+//! Produce (0), versions 3-13; 0-2 are advertised but rejected, as Kafka does for librdkafka's sake.
 //!
-//! 7: zstd allowed (KIP-110). 8: record errors (KIP-467). 9: flexible. 10: the current leader in the
-//! answer (KIP-951). 11, 12: transactions' newer rules (KIP-890). 13: topics by id (KIP-516).
-//! acks=1 waits for stable storage here, acks=-1 on all replicas in sync.
+//! v7: zstd (KIP-110). v8: per-record errors (KIP-467). v9: flexible encoding. v10: the current leader in the
+//! response (KIP-951). v11, v12: the newer transaction protocol (KIP-890). v13: topics by id (KIP-516).
+//! acks=1 waits until the batch is durable on the leader, acks=-1 until it is durable on the entire ISR.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -23,11 +23,11 @@ use crate::shard::Shard;
 use crate::shard::access::Rights;
 use crate::shard::appends::{RequestBuilder, Terms};
 
-/// Kafka: who calls itself so may write what only brokers write otherwise.
+/// Kafka: a client with this id may produce to internal topics.
 const ADMIN_CLIENT: &[u8] = b"__admin_client";
 
-/// Kafka: with one replica nobody waits for others, however little time a client gives. Here a flush is waited for, so it is
-/// given time to end.
+/// Kafka: with one replica a produce never waits, so even a tiny timeout succeeds. Millstream waits for an
+/// fsync, so shorter timeouts are raised to this.
 const PATIENCE_MIN: Duration = Duration::from_secs(1);
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
@@ -73,7 +73,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
     }))
 }
 
-/// Kafka: transactional records in a request that names no transaction, or not one of the caller's.
+/// Kafka: transactional records need a transactional id that the caller is authorized to write.
 fn is_not_its_own(asked: &ProduceRequestView<'_>, rights: &Rights<'_>) -> bool {
     let Some(id) = asked.transactional_id else { return has_transactional_records(asked) };
     let may_write =
@@ -87,7 +87,7 @@ fn has_transactional_records(asked: &ProduceRequestView<'_>) -> bool {
     records.any(|records| BatchView::parse(records).is_ok_and(|batch| batch.is_transactional()))
 }
 
-/// Kafka: with acks=0 there is no answer, and an error closes the connection.
+/// Builds the reply. Kafka: with acks=0 there is no response, and an error closes the connection.
 fn conclude(
     shard: &Shard,
     listener: &str,
@@ -112,8 +112,8 @@ fn write_answer(
     outcomes: &[Outcome],
     writer: &mut protocol::primitives::Writer,
 ) -> Result<(), EncodeError> {
-    let asked = ProduceRequestView::parse(body, header.version).expect("parsed before");
-    // Kafka: a topic of which nothing was asked is not in the answer.
+    let asked = ProduceRequestView::parse(body, header.version).expect("the request was parsed successfully before");
+    // Kafka: a topic without partitions is omitted from the response.
     let topics = asked.topics().filter(|topic| topic.partitions.clone().next().is_some());
     let mut answer = ProduceResponseWriter::begin(writer, header.version, topics.clone().count())?;
     let mut outcomes = outcomes.iter();

@@ -1,6 +1,7 @@
 //! PushTelemetry (72), version 0.
 //!
-//! A client's own metrics, as GetTelemetrySubscriptions asked for them (KIP-714). They are shown on the metrics page.
+//! Receives the client metrics that GetTelemetrySubscriptions requested (KIP-714). They are exposed on
+//! `/metrics`.
 
 use std::rc::Rc;
 

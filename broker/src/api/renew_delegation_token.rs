@@ -1,6 +1,6 @@
 //! RenewDelegationToken (39), versions 1-2.
 //!
-//! A delegation token lasts longer (KIP-48).
+//! Extends the lifetime of a delegation token (KIP-48).
 
 use std::rc::Rc;
 
@@ -27,7 +27,7 @@ pub(crate) fn handle(
     let Some(id) = shard.proved_token(rules, &asked.hmac) else {
         return header.reply(&refused(ErrorCode::DELEGATION_TOKEN_NOT_FOUND));
     };
-    // Kafka: what is not positive is the default, which is the most that there is.
+    // Kafka: a period that is not positive selects the default, which is also the maximum.
     let asked_ms = Some(asked.renew_period_ms).filter(|ms| *ms > 0).unwrap_or(i64::MAX);
     let lifetime_ms = rules.lifetime_ms.min(asked_ms);
     let by = (*caller.principal()).clone();
@@ -39,7 +39,7 @@ pub(crate) fn handle(
                 RenewDelegationTokenResponse { expiry_timestamp_ms, ..Default::default() }
             }
             Ok(Decided::RenewDelegationToken(Err(error))) => refused(error.code),
-            Ok(other) => unreachable!("a token was to end at another time, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected controller reply to RenewDelegationToken: {other:?}"),
             Err(_) => refused(ErrorCode::KAFKA_STORAGE_ERROR),
         })
     }))

@@ -1,6 +1,6 @@
 //! SaslAuthenticate (36), versions 0-2.
 //!
-//! One message of a login. 1: for how long the client is in (KIP-368).
+//! Carries one message of a SASL exchange. v1: the session lifetime (KIP-368).
 
 use std::rc::Rc;
 
@@ -37,13 +37,14 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SaslAu
     }))
 }
 
-/// The same without a request around it, after the handshake's version 0. Who is refused hears nothing.
+/// Handles a raw SASL token without a Kafka request header, as sent after SaslHandshake v0. On failure the
+/// connection is closed without a response.
 pub(super) fn handle_bare(shard: &Rc<Shard>, caller: &Caller, message: Bytes) -> Reply {
     let (answering, delay) = (shard.log_in(caller, message), shard.config.login_failed_delay);
     Reply::Later(Box::pin(async move {
         match answering.await {
             Ok(answer) => {
-                let length = i32::try_from(answer.message.len()).expect("an answer of a few hundred bytes");
+                let length = i32::try_from(answer.message.len()).expect("a SASL response is at most a few hundred bytes");
                 let parts = vec![Bytes::copy_from_slice(&length.to_be_bytes()), answer.message.into()];
                 Reply::Now(Response { parts })
             }

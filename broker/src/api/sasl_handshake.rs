@@ -1,6 +1,7 @@
 //! SaslHandshake (17), versions 0-1.
 //!
-//! How a client wants to log in. 1: what follows comes in requests of its own (KIP-152), and not as bare frames.
+//! Selects the SASL mechanism. v1: the tokens that follow are wrapped in SaslAuthenticate requests (KIP-152)
+//! instead of raw frames.
 
 use std::rc::Rc;
 

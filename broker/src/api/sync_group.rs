@@ -1,7 +1,7 @@
 //! SyncGroup (14), versions 0-5.
 //!
-//! The leader of a classic group brings every member's assignment; each member is answered with its own when that is
-//! stored. 3: static members (KIP-345). 5: protocol type and name are compared (KIP-559).
+//! The leader of a classic group sends the assignments of all members. Each member receives its own once they
+//! are stored. v3: static members (KIP-345). v5: protocol type and name are validated (KIP-559).
 
 use std::rc::Rc;
 
@@ -22,7 +22,7 @@ const QUESTION: GroupQuestion<SyncGroupRequest, SyncGroupResponse> = GroupQuesti
     refused,
 };
 
-/// Protocol type and name are not optional any more.
+/// The first version that requires protocol type and name.
 const PROTOCOLS_FROM: i16 = 5;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SyncGroupRequest>) -> Reply {

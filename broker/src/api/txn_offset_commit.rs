@@ -1,8 +1,8 @@
 //! TxnOffsetCommit (28), versions 0-6.
 //!
-//! Where a group will go on reading if a producer's transaction is committed. 3: members with their generation. 4: a transaction may
-//! have to be aborted. 5: the group's partition is added to the transaction by the broker (KIP-890). 6: topics by id, members with
-//! their epoch.
+//! Commits a group's offsets as part of a producer's transaction. v3: member id and generation. v4:
+//! TRANSACTION_ABORTABLE. v5: the broker adds the group's offsets partition to the transaction (KIP-890). v6:
+//! topics by id, member epochs.
 
 use std::rc::Rc;
 
@@ -106,7 +106,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<TxnOff
 }
 
 struct Commit {
-    /// Of the transaction's producer.
+    /// The transactional id.
     id: String,
     producer: ProducerEpoch,
     version: i16,
@@ -115,7 +115,8 @@ struct Commit {
 }
 
 impl Commit {
-    /// On the group's core, where the ends of transactions pass by as well.
+    /// Commits the offsets. Runs on the group's core, where transaction markers for its partition are written
+    /// too.
     async fn carry_out(
         self,
         shard: &Rc<Shard>,
@@ -125,7 +126,8 @@ impl Commit {
         loop {
             let ends = shard.verifying.watch(vec![partition], producer);
             admit(shard, id.clone(), producer, partition, version).await?;
-            // What the coordinator said was of the transaction before: nobody would end what is committed now.
+            // If a transaction ended meanwhile, the verification applied to that one, and offsets committed
+            // now would stay pending forever. Verify again.
             if !ends.has_ended() {
                 let group = offsets.group_id.clone();
                 return QUESTION.ask(shard, asker, &group, TransactionalCommit { producer, offsets }).await;
@@ -134,7 +136,7 @@ impl Commit {
     }
 }
 
-/// The partition that keeps the group is part of the transaction, or becomes it.
+/// Verifies that the group's offsets partition is part of the transaction or, from version 5, adds it.
 async fn admit(
     shard: &Rc<Shard>,
     id: String,

@@ -1,6 +1,7 @@
 //! UnregisterBroker (64), version 0.
 //!
-//! Forgets a broker that will not come back (KIP-500). The one that is asked refuses to forget itself.
+//! Removes the registration of a decommissioned broker (KIP-500). A node rejects a request to unregister
+//! itself.
 
 use std::rc::Rc;
 
@@ -28,7 +29,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Unregi
         let (error, error_message) = match deciding.await {
             Ok(Decided::UnregisterBroker(Ok(()))) => (ErrorCode::NONE, None),
             Ok(Decided::UnregisterBroker(Err(refused))) => (refused.code, refused.message),
-            Ok(other) => unreachable!("a broker was to be forgotten, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected controller reply to UnregisterBroker: {other:?}"),
             Err(error) => (ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string())),
         };
         header.reply(&UnregisterBrokerResponse { error_code: error.0, error_message, ..Default::default() })

@@ -1,6 +1,6 @@
 //! UnregisterController (94), version 0.
 //!
-//! Forgets a controller that will not come back. The one that is asked refuses to forget itself.
+//! Removes the registration of a decommissioned controller. A node rejects a request to unregister itself.
 
 use std::rc::Rc;
 
@@ -32,7 +32,7 @@ pub(crate) fn handle(
         let (error, error_message) = match deciding.await {
             Ok(Decided::UnregisterController(Ok(()))) => (ErrorCode::NONE, None),
             Ok(Decided::UnregisterController(Err(refused))) => (refused.code, refused.message),
-            Ok(other) => unreachable!("a controller was to be forgotten, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected controller reply to UnregisterController: {other:?}"),
             Err(error) => (ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string())),
         };
         header.reply(&UnregisterControllerResponse {

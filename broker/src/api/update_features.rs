@@ -1,7 +1,7 @@
 //! UpdateFeatures (57), versions 0-2.
 //!
-//! Decided by the cluster's controller. 1: a change can be tried, and says whether it may lose something (KIP-584).
-//! 2: one answer for all features.
+//! Changes feature levels (KIP-584). Decided by the controller. v1: validate-only mode, and safe or unsafe
+//! downgrades. v2: one result for all features.
 
 use std::rc::Rc;
 
@@ -34,7 +34,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Update
         };
         match decided {
             Ok(Decided::UpdateFeatures(answer)) => header.reply(&answer),
-            Ok(other) => unreachable!("features were to change, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected controller reply to UpdateFeatures: {other:?}"),
             Err(error) => header.reply(&UpdateFeaturesResponse {
                 error_code: ErrorCode::KAFKA_STORAGE_ERROR.0,
                 error_message: Some(error.to_string()),

@@ -1,7 +1,7 @@
 //! WriteTxnMarkers (27), versions 1-2.
 //!
-//! The end of a transaction is written into partitions: what a coordinator tells other brokers, and whoever aborts a transaction that
-//! hangs. 2: whether each transaction has an epoch of its own.
+//! Writes commit or abort markers to partitions. Sent by transaction coordinators, and by administrators to
+//! abort a hanging transaction. v2: the transaction version.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -19,7 +19,7 @@ use crate::partition::transactions::Marker;
 use crate::shard::Shard;
 use crate::shard::transactions::end_transaction;
 
-/// transaction.version from which each transaction has an epoch of its own.
+/// The `transaction.version` from which the producer epoch is bumped with each transaction.
 const RAISES_EPOCH: i8 = 2;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<WriteTxnMarkersRequest>) -> Reply {
@@ -29,11 +29,11 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<WriteT
         return refused;
     }
     let rights = shard.rights(caller, header.key);
-    // Who aborts a transaction that hangs, or a coordinator.
+    // An administrator needs Alter, a coordinator ClusterAction.
     let may_write = rights.show(Operation::Alter, Resource::CLUSTER)
         || rights.allow(Operation::ClusterAction, Resource::CLUSTER);
     let (mut works, mut places) = (Vec::new(), Vec::new());
-    // By marker, then topic and partition: what is named twice is answered once.
+    // Errors by marker, topic and partition. A partition listed twice appears once in the response.
     let mut errors: Vec<BTreeMap<String, BTreeMap<i32, ErrorCode>>> = Vec::new();
     for (at, asked) in asked.markers.iter().enumerate() {
         let marker = Marker {

@@ -1,4 +1,4 @@
-//! `millstream acl`: who may do what. Options are called as those of Kafka's `kafka-acls`.
+//! `millstream acl`: manages ACLs. The options have the same names as those of Kafka's `kafka-acls`.
 
 use cluster::access::{Operation, PatternType, PermissionType, ResourceType};
 use protocol::messages::AccessControlEntryRecord;
@@ -22,11 +22,11 @@ pub(crate) struct Arguments {
 enum Command {
     /// List ACLs
     List(list::Arguments),
-    /// Allow or deny something
+    /// Add ACLs that allow or deny operations
     Add(add::Arguments),
-    /// Take ACLs back
+    /// Remove ACLs
     Remove(remove::Arguments),
-    /// Tell whether somebody may do something, and which ACL decides
+    /// Check whether a principal may perform an operation, and show the ACL that decides it
     Test(test::Arguments),
 }
 
@@ -39,14 +39,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
 }
 
-/// An ACL as people read it.
+/// Formats an ACL for display.
 fn said(acl: &AccessControlEntryRecord) -> String {
     let [resource, pattern, operation, permission] = words(acl);
     let from = if acl.host == "*" { String::new() } else { format!(" from {}", acl.host) };
     format!("{permission} {}{from} {operation} on {resource}:{pattern}:{}", acl.principal, acl.resource_name)
 }
 
-/// Its resource type, pattern type, operation and permission in Kafka's words.
+/// Returns Kafka's names for the ACL's resource type, pattern type, operation and permission type.
 fn words(acl: &AccessControlEntryRecord) -> [&'static str; 4] {
     [
         ResourceType::from_code(acl.resource_type).map(ResourceType::name),
@@ -57,17 +57,17 @@ fn words(acl: &AccessControlEntryRecord) -> [&'static str; 4] {
     .map(|word| word.unwrap_or("UNKNOWN"))
 }
 
-/// `read`, `Read`, `DescribeConfigs` or `DESCRIBE_CONFIGS`.
+/// Parses an operation name such as `read`, `Read`, `DescribeConfigs` or `DESCRIBE_CONFIGS`.
 fn operation(text: &str) -> Result<Operation, String> {
     let plain = |text: &str| text.replace(['_', '-'], "").to_lowercase();
     let found = Operation::ALL.iter().copied().find(|it| plain(it.name()) == plain(text));
     found.ok_or_else(|| {
         let names: Vec<_> = Operation::ALL.iter().map(|it| it.name().to_lowercase()).collect();
-        format!("one of {}", names.join(", "))
+        format!("expected one of {}", names.join(", "))
     })
 }
 
-/// `User:alice`.
+/// Parses a principal such as `User:alice`.
 fn principal(text: &str) -> Result<String, String> {
     text.parse::<cluster::access::Principal>().map(|principal| principal.to_string())
 }

@@ -1,14 +1,14 @@
-//! From which offset to which: what people write after `-o`, and what it means for a partition.
+//! Parses the `-o` option and resolves it to an offset range for each partition.
 
 use std::collections::BTreeMap;
 
 use crate::cli::client::{Client, ClientError, EARLIEST, Isolation, LATEST, Topic};
 
-/// One `-o`.
+/// The value of one `-o` option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Bound {
     Start(Start),
-    /// Before the first record of this time or later.
+    /// Stop before the first record with this timestamp or a later one.
     Until(i64),
 }
 
@@ -17,9 +17,9 @@ pub(crate) enum Start {
     Beginning,
     End,
     At(i64),
-    /// So many before the end.
+    /// This many offsets before the end of the log.
     BeforeEnd(i64),
-    /// At the first record of this time or later.
+    /// The first record with this timestamp or a later one.
     Since(i64),
 }
 
@@ -27,7 +27,7 @@ impl Bound {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let number = |digits: &str| digits.parse::<i64>().ok().filter(|number| *number >= 0);
         let time =
-            |digits: &str| number(digits).ok_or("expected milliseconds since 1970 after the @".to_owned());
+            |digits: &str| number(digits).ok_or("expected a Unix timestamp in milliseconds after the @".to_owned());
         let start = match text {
             "beginning" | "earliest" => Start::Beginning,
             "end" | "latest" => Start::End,
@@ -52,15 +52,15 @@ pub(crate) struct Bounds {
     stops_at_end: bool,
 }
 
-/// What is still to be read of a partition.
+/// The offsets of a partition that remain to be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Range {
     pub(crate) next: i64,
-    /// The first offset that is not wanted.
+    /// The exclusive end offset.
     pub(crate) stop: Option<i64>,
 }
 
-/// What there is of a partition, as far as it matters.
+/// The ListOffsets results for one partition.
 struct Found {
     earliest: i64,
     latest: i64,
@@ -79,12 +79,12 @@ impl Bounds {
             }
         }
         if starts > 1 || ends > 1 {
-            return Err("-o: one place to begin and one e@MS at most".to_owned());
+            return Err("-o accepts at most one start position and one e@MS".to_owned());
         }
         Ok(bounds)
     }
 
-    /// What that means for each partition right now.
+    /// Resolves the bounds to a range for each partition, using the partitions' current offsets.
     pub(crate) fn resolve(
         &self,
         client: &mut Client,
@@ -116,7 +116,7 @@ impl Bounds {
     }
 
     fn range(&self, found: &Found) -> Range {
-        // -1: no record is so young.
+        // An offset of -1 means that no record has such a recent timestamp.
         let or_end = |offset: Option<i64>| offset.filter(|offset| *offset >= 0).unwrap_or(found.latest);
         let next = match self.start {
             Start::Beginning => found.earliest,
@@ -131,7 +131,7 @@ impl Bounds {
         Range { next: next.clamp(found.earliest, found.latest.max(found.earliest)), stop }
     }
 
-    /// The offset that was asked for by number, if it was.
+    /// Returns the start offset if it was given as an absolute number.
     pub(crate) fn exact(&self) -> Option<i64> {
         match self.start {
             Start::At(offset) => Some(offset),
@@ -181,11 +181,11 @@ mod tests {
         assert_eq!(range(&["end"], false, None, None), (100, None));
         assert_eq!(range(&["42"], false, None, None), (42, None));
         assert_eq!(range(&["5"], false, None, None), (10, None), "gone");
-        assert_eq!(range(&["500"], false, None, None), (100, None), "not there yet");
+        assert_eq!(range(&["500"], false, None, None), (100, None), "beyond the log end");
         assert_eq!(range(&["-20"], true, None, None), (80, Some(100)));
         assert_eq!(range(&["-2000"], false, None, None), (10, None));
         assert_eq!(range(&["s@7"], false, Some(33), None), (33, None));
-        assert_eq!(range(&["s@7"], false, Some(-1), None), (100, None), "nothing so young");
+        assert_eq!(range(&["s@7"], false, Some(-1), None), (100, None), "no record is that recent");
         assert_eq!(range(&["s@7", "e@9"], false, Some(33), Some(44)), (33, Some(44)));
         assert_eq!(range(&["e@9"], true, None, Some(-1)), (10, Some(100)));
     }

@@ -1,4 +1,5 @@
-//! `millstream check-data-dir`: what lies in data directories, and what a broker will make of it. Nothing is written.
+//! `millstream check-data-dir`: reports the contents of data directories and whether a broker can serve them.
+//! It is read-only.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -21,20 +22,17 @@ mod records;
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "Name all directories of one broker together, as log.dirs does, and that of metadata.log.dir if it has one. No \
-broker may run there. Nothing is written. Ends with 1 if a broker would not start, or could not serve all that is stored.
-
-Whether the records are as they were written is another question: `millstream log verify` reads them all.
-
-Examples:
-  millstream check-data-dir /var/lib/kafka
-  millstream check-data-dir /disk1/kafka /disk2/kafka --json | jq '.problems[]'"
+    after_help = "Pass all data directories of one broker together, as in log.dirs, including metadata.log.dir if \
+         it is set. The broker must be stopped. Nothing is written. Exits with 1 if a broker would not \
+         start or could not serve all stored data.\n\nThis command does not check the integrity of the \
+         records; use `millstream log verify` for that.\n\nExamples:\n  millstream check-data-dir \
+         /var/lib/kafka\n  millstream check-data-dir /disk1/kafka /disk2/kafka --json | jq '.problems[]'"
 )]
 pub(crate) struct Arguments {
     /// Data directories of Apache Kafka or Millstream
     #[arg(required = true, value_name = "DIR")]
     dirs: Vec<PathBuf>,
-    /// For programs
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
@@ -43,10 +41,10 @@ pub(crate) struct Arguments {
 struct Report<'a> {
     version: u32,
     directories: Vec<Described<'a>>,
-    /// Null where there is none, or it cannot be read.
+    /// Null if there is no metadata log or it cannot be read.
     metadata: Option<&'a Metadata>,
     partitions: Vec<Stored<'a>>,
-    /// Null where there are none, or too many to count.
+    /// Null if there are no committed offsets, or too many to count.
     groups: Option<&'a Groups>,
     problems: &'a [String],
     notes: &'a [String],
@@ -60,7 +58,7 @@ struct Described<'a> {
     directory_id: Option<String>,
     stopped_cleanly: bool,
     metadata_log: bool,
-    /// How many files; the newest records may be only there.
+    /// The number of commit log files. The newest records may exist only in these files.
     commit_logs: usize,
 }
 
@@ -87,17 +85,17 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     output.flush()?;
     match findings.problems.len() {
         0 => Ok(()),
-        1 => Err(Failure::failed("one thing stands in the way")),
-        count => Err(Failure::failed(format!("{count} things stand in the way"))),
+        1 => Err(Failure::failed("found 1 problem")),
+        count => Err(Failure::failed(format!("found {count} problems"))),
     }
 }
 
 fn check_distinct(dirs: &[PathBuf]) -> Result<(), Failure> {
     let mut seen = BTreeMap::new();
     for dir in dirs {
-        // One that is not there is told by whoever reads it.
+        // A missing directory is reported later, when it is opened.
         if let Some(other) = dir.canonicalize().ok().and_then(|real| seen.insert(real, dir)) {
-            return Err(Failure::usage(format!("{} and {} are the same", other.display(), dir.display())));
+            return Err(Failure::usage(format!("{} and {} are the same directory", other.display(), dir.display())));
         }
     }
     Ok(())
@@ -175,12 +173,12 @@ fn print(
         output.line(&format!("note: {note}"))?;
     }
     if findings.problems.is_empty() {
-        output.line("a broker can start on this, and serve all of it")?;
+        output.line("a broker can start on these directories and serve all of their data")?;
     }
     Ok(())
 }
 
-/// `0-3,7`
+/// Formats numbers as ranges, such as `0-3,7`.
 fn ranges(mut numbers: Vec<i32>) -> String {
     numbers.sort_unstable();
     let runs = numbers.chunk_by(|a, b| a + 1 == *b).map(|run| match run {

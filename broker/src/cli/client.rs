@@ -1,4 +1,5 @@
-//! A small blocking Kafka client for the commands: finds brokers and leaders, agrees on versions, tries again.
+//! A small blocking Kafka client for the commands. It discovers brokers and leaders, negotiates API versions
+//! and retries.
 #![allow(
     clippy::disallowed_methods,
     reason = "commands run without a reactor: they may block and read the clock"
@@ -34,10 +35,10 @@ mod topics;
 pub(crate) mod transactions;
 mod users;
 
-/// Where the brokers are, and how long they may take.
+/// Connection options shared by all commands that talk to brokers.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Brokers {
-    /// A broker to start from; several are separated by commas
+    /// Bootstrap brokers, separated by commas
     #[arg(
         short,
         long,
@@ -47,10 +48,10 @@ pub(crate) struct Brokers {
     )]
     #[arg(value_delimiter = ',')]
     bootstrap: Vec<String>,
-    /// How long to try before giving up
+    /// How long to wait and retry before failing
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     timeout: u64,
-    /// Properties of a Kafka client: security.protocol, ssl.*, sasl.*
+    /// A Kafka client properties file with security.protocol, ssl.* and sasl.* settings
     #[arg(long, value_name = "FILE", env = "MILLSTREAM_COMMAND_CONFIG")]
     command_config: Option<PathBuf>,
 }
@@ -59,13 +60,13 @@ pub(crate) struct Client {
     bootstrap: Vec<String>,
     timeout: Duration,
     security: Security,
-    /// Addresses by node id, as the last metadata said.
+    /// Broker addresses by node ID, from the latest Metadata response.
     brokers: BTreeMap<i32, String>,
-    /// By address: the bootstrap broker's connection goes on being used under its node id.
+    /// Keyed by address, so that the bootstrap connection is reused once its broker's node ID is known.
     connections: BTreeMap<String, Connection>,
 }
 
-/// Whom to ask.
+/// The destination of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum To {
     Any,
@@ -86,7 +87,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 const KAFKA_PORT: u16 = 9092;
 
 impl Client {
-    /// Connects to the first bootstrap broker that answers.
+    /// Connects to the first bootstrap broker that responds.
     pub(crate) fn connect(brokers: &Brokers) -> Result<Self, ClientError> {
         let bootstrap = brokers.bootstrap.iter().map(|address| with_port(address)).collect();
         let timeout = Duration::from_secs(brokers.timeout);
@@ -101,7 +102,7 @@ impl Client {
         self.timeout
     }
 
-    /// Asks and waits for the answer, in a version of `version_max` at most.
+    /// Sends a request, in version `version_max` at most, and waits for the response.
     pub(crate) fn ask<Q: Message, A: Message>(
         &mut self,
         to: To,
@@ -115,7 +116,8 @@ impl Client {
         })
     }
 
-    /// Asks a node without waiting; the answer is to be taken with [`Self::receive`], in the order of asking.
+    /// Sends a request without waiting. Read the responses with [`Self::receive`], in the order of the
+    /// requests.
     pub(crate) fn send<Q: Message>(
         &mut self,
         node: i32,
@@ -127,7 +129,8 @@ impl Client {
     }
 
     pub(crate) fn receive<A: Message>(&mut self, node: i32, pending: &Pending) -> Result<A, ClientError> {
-        // A new connection would wait for an answer to what was asked over the old one.
+        // Do not reconnect, because the response to a request on the old connection would never arrive on a
+        // new one.
         let address =
             self.brokers.get(&node).filter(|address| self.connections.contains_key(*address)).cloned();
         let gone = || ClientError::Lost {
@@ -137,7 +140,7 @@ impl Client {
         self.over(&address.ok_or_else(gone)?, |connection| connection.receive(pending))
     }
 
-    /// Tries until it works, cannot work, or the timeout is over.
+    /// Repeats `attempt` until it succeeds, fails with a non-retriable error, or the timeout expires.
     pub(crate) fn retry<T>(
         &mut self,
         mut attempt: impl FnMut(&mut Self) -> Result<T, ClientError>,
@@ -151,7 +154,7 @@ impl Client {
         }
     }
 
-    /// The address of an open connection.
+    /// Opens a connection to `to` unless one is open, and returns its address.
     fn reach(&mut self, to: To) -> Result<String, ClientError> {
         let candidates: Vec<String> = match to {
             To::Node(node) => self.brokers.get(&node).cloned().into_iter().collect(),
@@ -175,7 +178,7 @@ impl Client {
         }
         Err(failed.unwrap_or_else(|| ClientError::Unreachable {
             address: format!("{to}"),
-            source: io::Error::other("the metadata names no such broker"),
+            source: io::Error::other("the broker is not in the cluster metadata"),
         }))
     }
 
@@ -184,7 +187,7 @@ impl Client {
         address: &str,
         act: impl FnOnce(&mut Connection) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
-        let connection = self.connections.get_mut(address).expect("looked up a moment ago");
+        let connection = self.connections.get_mut(address).expect("the caller has just checked that the connection is open");
         let done = act(connection);
         if done.as_ref().is_err_and(ClientError::ends_the_connection) {
             self.connections.remove(address);
@@ -193,7 +196,7 @@ impl Client {
     }
 }
 
-/// Pauses between attempts that get longer, and come to an end.
+/// Exponential backoff between retries, with a deadline.
 pub(crate) struct Patience {
     deadline: Instant,
     pause: Duration,
@@ -204,7 +207,7 @@ impl Patience {
         Self { deadline: Instant::now() + timeout, pause: PAUSE_FIRST }
     }
 
-    /// False once there is no time left for another attempt.
+    /// Sleeps before the next attempt. Returns false if there is no time left for another one.
     pub(crate) fn wait(&mut self) -> bool {
         if Instant::now() + self.pause >= self.deadline {
             return false;
@@ -215,7 +218,7 @@ impl Patience {
     }
 }
 
-/// `HOST:PORT`; Kafka's port if none is said.
+/// Returns `HOST:PORT`, adding Kafka's default port if the address has none.
 fn with_port(address: &str) -> String {
     let address = address.trim();
     let after_host = address.rfind(']').map_or(address, |end| &address[end..]);
@@ -229,7 +232,7 @@ fn with_port(address: &str) -> String {
     }
 }
 
-/// As brokers advertise themselves.
+/// Formats an advertised host and port as an address.
 fn address_of(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }

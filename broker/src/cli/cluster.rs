@@ -1,4 +1,4 @@
-//! `millstream cluster`: what the operator of several brokers looks at and works with.
+//! `millstream cluster`: status, partition reassignment and rebalancing for a multi-broker cluster.
 
 use super::client::cluster::Place;
 use super::failure::Failure;
@@ -21,11 +21,11 @@ pub(crate) struct Arguments {
 
 #[derive(clap::Subcommand)]
 enum Command {
-    /// Show brokers and controllers, and what is wrong; ends with 1 if something is
+    /// Show brokers, controllers and problems; exits with 1 if there are problems
     Status(status::Arguments),
-    /// Have other brokers keep partitions, while they are used
+    /// Reassign partitions to other brokers while they stay online
     Move(moving::Arguments),
-    /// Spread partitions and leaders over the brokers, or leave nothing on one of them
+    /// Balance replicas and leaders across the brokers, or drain a broker
     Balance(balance::Arguments),
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
 }
 
-/// A partition as people write it, and as `millstream cluster move` takes it.
+/// Formats a partition as `topic:index`, the form that `millstream cluster move` accepts.
 fn told((topic, index): &Place) -> String {
     format!("{topic}:{index}")
 }

@@ -1,4 +1,4 @@
-//! Whether a data directory has commit logs, so that its segments may lack the newest records.
+//! Detects commit logs in a data directory. If there are any, the segments may lack the newest records.
 #![allow(clippy::disallowed_methods, reason = "offline tools run without a reactor and read plain files")]
 
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use storage::commit_log::{MARKER, parse_file_name};
 #[derive(Debug, Default)]
 pub(super) struct CommitLogs {
     pub(super) files: Vec<PathBuf>,
-    /// Keeps Apache Kafka from starting.
+    /// The marker that prevents Apache Kafka from starting on the directory.
     marker: Option<PathBuf>,
 }
 
@@ -28,12 +28,12 @@ impl CommitLogs {
         Ok(found)
     }
 
-    /// What `millstream recover` removes.
+    /// Returns the files that `millstream recover` removes.
     pub(super) fn paths(&self) -> impl Iterator<Item = &Path> {
         self.files.iter().chain(&self.marker).map(PathBuf::as_path)
     }
 
-    /// What to tell whoever reads the directory's segments, if anything.
+    /// Returns a notice for users who read the directory's segments, if one is needed.
     pub(super) fn note(&self) -> Option<&'static str> {
         match (self.files.is_empty(), &self.marker) {
             (false, _) => Some(

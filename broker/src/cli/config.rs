@@ -1,4 +1,5 @@
-//! `millstream config`: checks a broker's file; shows and changes settings of what runs.
+//! `millstream config`: validates a broker's configuration file, and shows and changes the settings of a
+//! running cluster.
 
 use std::fmt;
 
@@ -17,13 +18,13 @@ pub(crate) struct Arguments {
 
 #[derive(clap::Subcommand)]
 enum Command {
-    /// Read a file as the broker would, and tell what is wrong with it
+    /// Validate a configuration file as the broker would at startup
     Check(check::Arguments),
-    /// Show the settings of a topic, a group, a broker or client metrics, and where each comes from
+    /// Show the settings of a topic, group, broker or client metrics subscription, with their sources
     Get(get::Arguments),
-    /// Change settings of a topic, a group, a broker or client metrics; they hold at once
+    /// Change settings of a topic, group, broker or client metrics subscription; changes apply immediately
     Set(alter::Set),
-    /// Give settings of a topic, a group, a broker or client metrics back to their defaults
+    /// Reset settings of a topic, group, broker or client metrics subscription to their defaults
     Unset(alter::Unset),
 }
 
@@ -36,11 +37,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
 }
 
-/// Whose settings.
+/// The resource whose settings are shown or changed.
 #[derive(clap::Args, Clone, Debug)]
 struct Whose {
     kind: Kind,
-    /// The topic, the group or the client metrics (which need not exist), or the broker's id; `all` for all brokers
+    /// The name of the topic, group or client metrics subscription (which need not exist yet), or the broker
+    /// ID; `all` for all brokers
     name: String,
 }
 
@@ -53,7 +55,7 @@ enum Kind {
     ClientMetrics,
 }
 
-/// What stands for the settings of all brokers.
+/// The name that selects the cluster-wide broker defaults.
 const ALL_BROKERS: &str = "all";
 
 impl Whose {
@@ -66,14 +68,14 @@ impl Whose {
             (Kind::Broker, name) if name.parse::<i32>().is_ok() => (ResourceKind::Broker, name),
             (Kind::BrokerLoggers, name) if name.parse::<i32>().is_ok() => (ResourceKind::BrokerLogger, name),
             (Kind::Broker | Kind::BrokerLoggers, name) => {
-                let text = format!("{name} is no broker: a broker is named by its id");
-                return Err(Failure::usage(text).next("say `broker 1`, or `broker all` for all of them"));
+                let text = format!("{name} is not a broker ID");
+                return Err(Failure::usage(text).next("use for example `broker 1`, or `broker all` for all brokers"));
             }
         };
         Ok(Resource { kind, name: name.to_owned() })
     }
 
-    /// The error that people understand.
+    /// Converts a client error to a failure, with a clearer message for an unknown topic.
     fn failed(&self, error: ClientError) -> Failure {
         match error.code() {
             Some(protocol::error_code::ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
@@ -97,7 +99,7 @@ impl fmt::Display for Whose {
     }
 }
 
-/// Connects, and meets the brokers if one of them is meant.
+/// Connects, and fetches the list of brokers if the request must go to a specific one.
 fn connect(brokers: &super::client::Brokers, resource: &Resource) -> Result<Client, Failure> {
     let mut client = Client::connect(brokers)?;
     if resource.node().is_some() {

@@ -1,4 +1,4 @@
-//! `millstream consume`: records out, without a group.
+//! `millstream consume`: prints the records of a topic, without joining a consumer group.
 
 use std::io::{self, IsTerminal, Write};
 use std::ops::ControlFlow;
@@ -18,49 +18,47 @@ mod template;
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "Without -f or -J each payload is a line. The format knows %t topic, %p partition, %o offset, %k key, \
-%s payload, %T timestamp in ms, %h headers, %K and %S lengths of key and payload (-1 for null), %R the payload's length in \
-4 bytes, %% and \\n \\t \\x1f.
-
-Examples:
-  millstream consume orders -e                          # all there is, then stop
-  millstream consume orders -o end                      # what comes from now on
-  millstream consume orders -o -10 -e                   # the last ten of each partition
-  millstream consume orders -o s@1700000000000 -c 100   # since a moment, a hundred records
-  millstream consume orders -e -f '%p/%o %k = %s\\n'
-  millstream consume orders -e -J | jq .payload"
+    after_help = "Without -f or -J, each payload is printed on its own line. Format tokens: %t topic, %p \
+         partition, %o offset, %k key, %s payload, %T timestamp in ms, %h headers, %K and %S length of \
+         key and payload (-1 for null), %R payload length as 4 binary bytes, %% and \\n \\t \
+         \\x1f.\n\nExamples:\n  millstream consume orders -e                          # all existing \
+         records, then exit\n  millstream consume orders -o end                      # only new \
+         records\n  millstream consume orders -o -10 -e                   # the last ten of each \
+         partition\n  millstream consume orders -o s@1700000000000 -c 100   # 100 records from a \
+         timestamp on\n  millstream consume orders -e -f '%p/%o %k = %s\\n'\n  millstream consume orders \
+         -e -J | jq .payload"
 )]
 pub(crate) struct Arguments {
-    /// Where the records are
+    /// The topic to consume
     topic: String,
     #[command(flatten)]
     brokers: Brokers,
-    /// Where to begin: beginning, end, OFFSET, -N (that many before the end) or s@MS (since a timestamp); e@MS says where to
-    /// stop; may be given twice
+    /// Start position: beginning, end, OFFSET, -N (N before the end) or s@MS (from a timestamp); e@MS sets
+    /// the stop position; may be given twice
     #[arg(short, long = "offset", value_name = "OFFSET", allow_hyphen_values = true, value_parser = Bound::parse)]
     offsets: Vec<Bound>,
-    /// Stop where the end of the topic was at the start
+    /// Exit on reaching the offsets at which the partitions ended when the command started
     #[arg(short = 'e', long)]
     exit_at_end: bool,
-    /// Stop after so many records
+    /// Exit after this many records
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
-    /// Only this partition; may be repeated
+    /// Consume only this partition; may be repeated
     #[arg(short, long = "partition", value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partitions: Vec<i32>,
-    /// How a record is printed
+    /// Format string for each record
     #[arg(short, long, value_name = "FORMAT", value_parser = Template::parse, conflicts_with_all = ["json", "key_delimiter"])]
     format: Option<Template>,
-    /// A line of JSON for each record, as kcat writes it
+    /// Print each record as a line of JSON, in kcat's format
     #[arg(short = 'J', long)]
     json: bool,
-    /// Print keys, too, and this between key and payload
+    /// Also print keys, with this delimiter between key and payload
     #[arg(short = 'K', long, value_name = "TEXT", conflicts_with = "json")]
     key_delimiter: Option<String>,
     /// Print null as NULL
     #[arg(short = 'Z', long)]
     null: bool,
-    /// Whether to leave out records of open and aborted transactions
+    /// Isolation level; read_committed skips the records of open and aborted transactions
     #[arg(long, value_enum, default_value = "read_committed")]
     isolation: Isolation,
 }
@@ -97,7 +95,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         progress.aside(|| output.flush())?;
         progress.advance(before - left);
         if is_new && before == left && reader.is_open() {
-            // For people only, who might wonder.
+            // Shown only on a terminal, where a user might wonder why nothing happens.
             let _ = writeln!(io::stderr(), "(at the end, waiting for more; Ctrl-C stops)");
             is_new = false;
         }
@@ -121,7 +119,7 @@ fn chosen(arguments: &Arguments, all: Vec<i32>) -> Result<Vec<i32>, Failure> {
     if let Some(missing) = arguments.partitions.iter().find(|partition| !all.contains(partition)) {
         let text = format!("topic {} has no partition {missing}", arguments.topic);
         return Err(
-            Failure::failed(text).next(format!("`millstream topic describe {}` shows them", arguments.topic))
+            Failure::failed(text).next(format!("list its partitions with `millstream topic describe {}`", arguments.topic))
         );
     }
     if arguments.partitions.is_empty() {

@@ -1,4 +1,5 @@
-//! `millstream cores`: what each core of a running broker gets of its CPU, and who else is there.
+//! `millstream cores`: shows the CPU time, run-queue wait and device interrupts of each core of a running
+//! broker.
 #![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read the clock")]
 
 use std::collections::BTreeMap;
@@ -17,21 +18,18 @@ mod interrupts;
 use interrupts::Interrupts;
 
 #[derive(clap::Args)]
-#[command(after_help = "Examples:
-  millstream cores
-  millstream cores --seconds 10
-  millstream cores --json | jq '.cores[] | select(.waited_percent > 1)'
-
-A core that waits for its CPU shares it with others. Interrupts of disks and network cards take time from the core on their
-CPU: /proc/irq/N/smp_affinity_list says where they go.")]
+#[command(after_help = "Examples:\n  millstream cores\n  millstream cores --seconds 10\n  millstream cores --json | jq \
+     '.cores[] | select(.waited_percent > 1)'\n\nA core that waits for its CPU is sharing it with other \
+     threads. Disk and network interrupts take time from the core on the CPU that handles them; \
+     /proc/irq/N/smp_affinity_list controls which CPU that is.")]
 pub(crate) struct Arguments {
-    /// The broker's process, if several run on this machine
+    /// The broker's process ID, if several brokers run on this host
     #[arg(long)]
     pid: Option<u32>,
-    /// How long to watch
+    /// How long to measure
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
-    /// For programs
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
@@ -46,14 +44,14 @@ struct Listing {
 #[derive(Serialize)]
 struct Row {
     core: usize,
-    /// Where it ran last.
+    /// The CPU that the thread last ran on.
     cpu: usize,
-    /// Where it may run, as the kernel writes it.
+    /// The thread's CPU affinity, in the kernel's list format.
     cpus_allowed: String,
     busy_percent: f64,
-    /// It had something to do, and somebody else had the CPU.
+    /// The share of time that the thread was runnable but waiting for the CPU.
     waited_percent: f64,
-    /// Of devices, a second, on that CPU.
+    /// Interrupts per second on that CPU, by device.
     interrupts: BTreeMap<String, f64>,
 }
 
@@ -86,19 +84,19 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     output.flush()
 }
 
-/// The one that runs here.
+/// Returns the process ID of the only broker on this host.
 fn the_broker() -> Result<u32, Failure> {
     let processes = fs::read_dir("/proc").map_err(|error| Failure::failed(format!("/proc: {error}")))?;
     let pids = processes.flatten().filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     let found: Vec<_> = pids.filter(|pid| threads(*pid).is_ok_and(|threads| !threads.is_empty())).collect();
     match found[..] {
         [pid] => Ok(pid),
-        [] => Err(Failure::unreachable("no broker of this user's runs on this machine")),
-        _ => Err(Failure::usage(format!("several brokers run here: {found:?}")).next("name one with --pid")),
+        [] => Err(Failure::unreachable("no broker of the current user is running on this host")),
+        _ => Err(Failure::usage(format!("several brokers are running on this host: {found:?}")).next("select one with --pid")),
     }
 }
 
-/// What the kernel has counted so far.
+/// A sample of the kernel's counters.
 struct Seen {
     cores: BTreeMap<usize, Thread>,
     interrupts: Interrupts,
@@ -115,18 +113,18 @@ impl Seen {
     fn now(pid: u32) -> Result<Self, Failure> {
         let cores = threads(pid).map_err(|error| Failure::failed(format!("process {pid}: {error}")))?;
         if cores.is_empty() {
-            return Err(Failure::failed(format!("process {pid} is no broker")));
+            return Err(Failure::failed(format!("process {pid} is not a Millstream broker")));
         }
-        // Some containers hide it.
+        // Some containers hide `/proc/interrupts`.
         let interrupts = fs::read_to_string("/proc/interrupts").unwrap_or_default();
         Ok(Self { cores, interrupts: Interrupts::parse(&interrupts) })
     }
 }
 
-/// The threads of a process that are cores.
+/// Returns the core threads of a process, by core number.
 fn threads(pid: u32) -> std::io::Result<BTreeMap<usize, Thread>> {
     let mut cores = BTreeMap::new();
-    // The program's own name: other programs may have threads called core.
+    // Check the process name, because other programs may also have threads named `core-N`.
     if fs::read_to_string(format!("/proc/{pid}/comm"))?.trim() != "millstream" {
         return Ok(cores);
     }
@@ -141,11 +139,11 @@ fn threads(pid: u32) -> std::io::Result<BTreeMap<usize, Thread>> {
     Ok(cores)
 }
 
-/// None for one that has just ended.
+/// Reads a thread's counters. Returns `None` if the thread has just exited.
 fn thread_of(task: &Path) -> Option<Thread> {
     let read = |name: &str| fs::read_to_string(task.join(name)).ok();
     let (stat, status, times) = (read("stat")?, read("status")?, read("schedstat")?);
-    // The name, in parentheses, may hold anything; the CPU is the 37th field behind it.
+    // The name in parentheses may contain any character. The CPU is the 37th field after it.
     let cpu = stat.rsplit_once(')')?.1.split_whitespace().nth(36)?.parse().ok()?;
     let allowed = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"))?;
     let mut times = times.split_whitespace().map(|ns| ns.parse::<u64>().ok());
@@ -193,7 +191,7 @@ mod tests {
 
     #[test]
     fn a_thread_of_this_process_is_read() {
-        let thread = thread_of(Path::new("/proc/self")).expect("the kernel tells of it");
+        let thread = thread_of(Path::new("/proc/self")).expect("/proc/self is readable");
         assert!(thread.ran_ns > 0 && !thread.cpus_allowed.is_empty());
     }
 }

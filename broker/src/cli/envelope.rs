@@ -1,7 +1,7 @@
-//! A record with all that belongs to it as one line of JSON, the form of kcat's `-J`. What `consume -J` writes, `produce --json`
-//! reads.
+//! A record and its metadata as one line of JSON, in the format of kcat's `-J`. `consume -J` writes it and
+//! `produce --json` reads it.
 //!
-//! Bytes that are not UTF-8 become `{"base64": "..."}`, so that nothing is lost on the way.
+//! Bytes that are not valid UTF-8 become `{"base64": "..."}`, so that the round trip is lossless.
 
 use serde::ser::{SerializeMap, SerializeSeq};
 use serde::{Deserialize, Serialize, Serializer};
@@ -9,16 +9,16 @@ use serde_json::Value;
 
 mod base64;
 
-/// As consumed.
+/// A consumed record.
 #[derive(Serialize)]
 pub(crate) struct Envelope<'a> {
     pub(crate) topic: &'a str,
     pub(crate) partition: i32,
     pub(crate) offset: i64,
-    /// `create` or `logappend`: whose clock it was.
+    /// The timestamp type: `create` or `logappend`.
     pub(crate) tstype: &'static str,
     pub(crate) ts: i64,
-    /// The node it came from.
+    /// The ID of the broker that served the record.
     pub(crate) broker: i32,
     #[serde(skip_serializing_if = "Headers::is_empty")]
     pub(crate) headers: Headers<'a>,
@@ -26,7 +26,7 @@ pub(crate) struct Envelope<'a> {
     pub(crate) payload: Text<'a>,
 }
 
-/// Name and value in turns, as kcat has them: names may repeat.
+/// Serialized as a flat list of alternating names and values, as in kcat, because names may repeat.
 pub(crate) struct Headers<'a>(pub(crate) Vec<(&'a [u8], Option<&'a [u8]>)>);
 
 impl Headers<'_> {
@@ -46,7 +46,7 @@ impl Serialize for Headers<'_> {
     }
 }
 
-/// Bytes that are text most of the time.
+/// Bytes that are serialized as a string if they are valid UTF-8, and as Base64 otherwise.
 pub(crate) struct Text<'a>(pub(crate) Option<&'a [u8]>);
 
 impl Serialize for Text<'_> {
@@ -75,7 +75,8 @@ pub(crate) struct Parcel {
     pub(crate) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
-/// What may be written down. Topic, offset and the like are where the record was, not where it goes.
+/// The JSON accepted by `produce --json`. Fields such as topic and offset describe where the record came
+/// from, and are ignored.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Written {
@@ -100,7 +101,7 @@ struct Written {
 }
 
 impl Parcel {
-    /// Reads one line; the error says what is wrong with it.
+    /// Parses one line of JSON.
     pub(crate) fn from_json(line: &[u8]) -> Result<Self, String> {
         if !line.trim_ascii_start().starts_with(b"{") {
             return Err("expected a JSON object on each line, as `consume -J` writes them".to_owned());
@@ -113,7 +114,7 @@ impl Parcel {
             );
         }
         let headers = names.zip(values).map(|(name, value)| {
-            let name = name.as_str().ok_or("headers: a name that is no text")?;
+            let name = name.as_str().ok_or("headers: a name is not a string")?;
             Ok((name.as_bytes().to_vec(), bytes(value, "headers")?))
         });
         Ok(Self {
@@ -126,10 +127,10 @@ impl Parcel {
     }
 }
 
-/// What is wrong, and in which column; the line is the caller's to tell.
+/// Describes a parse error with its column. The caller adds the line number.
 fn wrong_at(line: &[u8], error: &serde_json::Error) -> String {
     if let Err(error) = std::str::from_utf8(line) {
-        return format!("byte {} is not UTF-8: save the text as such", error.valid_up_to() + 1);
+        return format!("byte {} is not valid UTF-8: save the input as UTF-8", error.valid_up_to() + 1);
     }
     if error.is_eof() {
         return "the JSON object does not end where the line does".to_owned();
@@ -218,12 +219,12 @@ mod tests {
         fails(r#"{"key":7}"#, "key: expected text");
         fails(r#"{"key":{"base64":"%"}}"#, "key: not base64");
         fails(r#"{"headers":["a"]}"#, "without a value");
-        fails(r#"{"headers":[1,"a"]}"#, "no text");
+        fails(r#"{"headers":[1,"a"]}"#, "not a string");
         fails("hello", "expected a JSON object on each line");
         fails("[", "expected a JSON object on each line");
         fails("{", "does not end where the line does");
         fails(r#"{"key":"a",}"#, "trailing comma at column 12");
         let error = Parcel::from_json(b"{\"key\":\"M\xfcller\"}").unwrap_err();
-        assert_eq!(error, "byte 10 is not UTF-8: save the text as such");
+        assert_eq!(error, "byte 10 is not valid UTF-8: save the input as UTF-8");
     }
 }

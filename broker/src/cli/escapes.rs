@@ -1,6 +1,7 @@
-//! Backslash escapes in what people type: `\n`, `\t`, `\x1f`.
+//! Backslash escapes in command line arguments: `
+//! `, `\t`, `\x1f`.
 
-/// The bytes meant.
+/// Replaces the escapes in `text` with the bytes they stand for.
 pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -17,7 +18,7 @@ pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, String> {
     Ok(bytes)
 }
 
-/// What follows a backslash: the byte it stands for, and how many characters it takes.
+/// Parses the text after a backslash. Returns the escaped byte and the number of characters consumed.
 pub(crate) fn escape(rest: &[u8]) -> Result<(u8, usize), String> {
     Ok(match rest.first() {
         Some(b'n') => (b'\n', 1),
@@ -32,9 +33,9 @@ pub(crate) fn escape(rest: &[u8]) -> Result<(u8, usize), String> {
             (byte.ok_or("\\x needs two hexadecimal digits")?, 3)
         }
         Some(other) => {
-            return Err(format!("\\{} stands for nothing; \\\\ is a backslash", char::from(*other)));
+            return Err(format!("\\{} is not a valid escape; write \\\\ for a backslash", char::from(*other)));
         }
-        None => return Err("a lone backslash at the end; \\\\ is a backslash".to_owned()),
+        None => return Err("the text ends with a single backslash; write \\\\ for a backslash".to_owned()),
     })
 }
 

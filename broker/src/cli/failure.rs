@@ -1,4 +1,4 @@
-//! How a command fails: what, why, what to do next, and the exit code for scripts.
+//! The failure of a command: an error message, an optional hint and an exit code.
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -8,7 +8,8 @@ use super::exit;
 
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// Whoever read our output has seen enough (`millstream consume orders | head`). Not worth a word.
+    /// The reader of standard output closed the pipe (`millstream consume orders | head`). This is not
+    /// reported as an error.
     NobodyReads,
     Told {
         code: u8,
@@ -30,7 +31,7 @@ impl Failure {
         Self::Told { code: exit::UNREACHABLE, text: text.into(), next: None }
     }
 
-    /// Adds the next step.
+    /// Adds a hint on what to do next.
     pub(crate) fn next(self, step: impl Into<String>) -> Self {
         match self {
             Self::NobodyReads => Self::NobodyReads,
@@ -38,7 +39,7 @@ impl Failure {
         }
     }
 
-    /// Of a write to standard output.
+    /// Converts an error from writing to standard output.
     pub(crate) fn of_output(error: &io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::BrokenPipe => Self::NobodyReads,
@@ -46,17 +47,17 @@ impl Failure {
         }
     }
 
-    /// Says it on standard error.
+    /// Prints the failure to standard error and returns the exit code.
     pub(crate) fn report(self) -> ExitCode {
         let Self::Told { code, text, next } = self else { return ExitCode::SUCCESS };
         let next = next.map_or_else(String::new, |step| format!("  next: {step}\n"));
-        // Nobody is left to be told that standard error is gone.
+        // A failure to write to standard error cannot be reported anywhere.
         let _ = write!(io::stderr().lock(), "millstream: {text}\n{next}");
         ExitCode::from(code)
     }
 }
 
-/// Several things were to be done, each with a fate of its own: every failure is told.
+/// Reports the errors of independent operations. Prints all but the last, which is returned.
 pub(crate) fn all_told(failures: Vec<ClientError>) -> Result<(), Failure> {
     let mut failures = failures.into_iter().map(Failure::from);
     let Some(last) = failures.next_back() else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! `millstream group`: who reads what, how far they are, and where they go on.
+//! `millstream group`: lists, describes and deletes consumer groups, and resets their offsets.
 
 use super::failure::Failure;
 
@@ -17,11 +17,11 @@ pub(crate) struct Arguments {
 enum Command {
     /// List groups
     List(list::Arguments),
-    /// Show a group's offsets, how far it is behind, and its members
+    /// Show a group's committed offsets, lag and members
     Describe(describe::Arguments),
-    /// Set where a group goes on reading; nobody may be in it
+    /// Reset a group's committed offsets; the group must be empty
     ResetOffsets(reset_offsets::Arguments),
-    /// Delete groups that nobody is in, with their offsets
+    /// Delete empty groups and their offsets
     Delete(delete::Arguments),
 }
 
@@ -35,10 +35,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 fn no_such_group(name: &str) -> Failure {
-    Failure::failed(format!("there is no group {name}")).next("`millstream group list` shows what there is")
+    Failure::failed(format!("there is no group {name}")).next("list the groups with `millstream group list`")
 }
 
-/// The name of a partition as people write it.
+/// Formats a partition for display.
 fn place(topic: &str, index: i32) -> String {
     format!("{topic} [{index}]")
 }

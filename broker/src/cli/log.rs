@@ -1,4 +1,5 @@
-//! `millstream log`: looks at log files offline, Kafka's and ours: they are the same. `dirs` and `move` ask running brokers.
+//! `millstream log`: inspects log files offline. Kafka's and Millstream's have the same format. `dirs` and
+//! `move` talk to running brokers.
 #![allow(clippy::disallowed_methods, reason = "offline tools run without a reactor and read plain files")]
 
 use std::collections::BTreeMap;
@@ -25,11 +26,11 @@ pub(crate) struct Arguments {
 
 #[derive(clap::Subcommand)]
 enum Command {
-    /// Show what lies in each data directory of running brokers, and the room there
+    /// Show the partitions and free space in each data directory of running brokers
     Dirs(dirs::Arguments),
     /// Print batches, records, indexes, producer snapshots and checkpoints
     Dump(dump::Arguments),
-    /// Move partitions to another data directory of their broker, while they are used
+    /// Move partitions to another data directory of their broker while they stay online
     Move(moving::Arguments),
     /// Check every segment and index of data directories
     Verify(verify::Arguments),
@@ -44,11 +45,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
 }
 
-/// Notes on the data directories that have commit logs, among those that these files and directories are in.
+/// Returns a notice for each data directory that contains one of `paths` and has commit logs.
 fn commit_log_notes(paths: &[PathBuf]) -> BTreeMap<PathBuf, &'static str> {
     let note = |path: &PathBuf| {
         let path = path.canonicalize().ok()?;
-        // A segment, its partition's directory, the data directory.
+        // The path may be a segment, a partition directory or the data directory itself.
         let dir = path.ancestors().take(3).find(|dir| dir.join(META_PROPERTIES).exists())?;
         Some((dir.to_owned(), CommitLogs::find(dir).ok()?.note()?))
     };
@@ -63,7 +64,7 @@ fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     fs::read(path).map_err(|error| unreadable(path, &error))
 }
 
-/// Paths in a folder, by name.
+/// Returns the paths in a directory, sorted by name.
 fn listed(folder: &Path) -> Result<Vec<PathBuf>, Failure> {
     let entries = fs::read_dir(folder).map_err(|error| unreadable(folder, &error))?;
     let paths = entries.map(|entry| entry.map(|entry| entry.path()));

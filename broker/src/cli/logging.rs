@@ -1,4 +1,4 @@
-//! Logs: for people on a terminal, JSON where asked for. Never from a core's hot path.
+//! Sets up logging to standard error, as text or JSON. Nothing may log from a core's hot path.
 
 use std::io::{self, IsTerminal};
 
@@ -10,7 +10,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::loggers;
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum LogFormat {
     #[default]
@@ -18,14 +18,16 @@ pub(crate) enum LogFormat {
     Json,
 }
 
-/// Where nobody says anything.
+/// The default log levels.
 const LEVELS: &str = "info,glommio=warn";
 
-/// `MILLSTREAM_LOG` sets levels, e.g. `info,millstream::net=debug`; [`loggers`] changes them later.
+/// Initializes logging. `MILLSTREAM_LOG` sets the levels, e.g. `info,millstream::net=debug`; [`loggers`] can
+/// change them at runtime.
 pub(crate) fn start(format: LogFormat) {
     let given = std::env::var("MILLSTREAM_LOG").ok().and_then(|levels| levels.parse::<Targets>().ok());
-    let levels = given.unwrap_or_else(|| LEVELS.parse().expect("levels as anybody would write them"));
-    // A line that cannot be written, say on a full disk, is left out. To complain of it there would end the process.
+    let levels = given.unwrap_or_else(|| LEVELS.parse().expect("the default levels are valid"));
+    // Drop a line that cannot be written, for example on a full disk. Reporting that failure on standard
+    // error would terminate the process.
     let lines = fmt::layer().log_internal_errors(false).with_writer(io::stderr);
     let lines = match format {
         LogFormat::Text => lines.with_ansi(io::stderr().is_terminal()).with_target(false).boxed(),

@@ -1,4 +1,4 @@
-//! `millstream man-pages`: the manual, which says what `--help` says.
+//! `millstream man-pages`: generates man pages from the `--help` texts.
 #![allow(clippy::disallowed_methods, reason = "offline tools run without a reactor and write plain files")]
 
 use std::fs;
@@ -12,7 +12,7 @@ use super::failure::Failure;
 #[command(after_help = "Examples:
   millstream man-pages /usr/local/share/man/man1")]
 pub(crate) struct Arguments {
-    /// The folder for them; made if it is not there
+    /// The output directory; created if it does not exist
     #[arg(value_name = "DIR")]
     dir: PathBuf,
 }
@@ -24,7 +24,7 @@ pub(crate) fn run(command: clap::Command, arguments: &Arguments) -> Result<(), F
     written.map_err(|error| Failure::failed(format!("cannot write to {}: {error}", dir.display())))
 }
 
-/// Each with its file's name.
+/// Returns the file name and content of each page.
 fn pages(command: clap::Command) -> Vec<(String, String)> {
     let mut command = command.disable_help_subcommand(true);
     command.build();
@@ -33,13 +33,13 @@ fn pages(command: clap::Command) -> Vec<(String, String)> {
         open.extend(command.get_subcommands().cloned());
         let man = Man::new(command).source(concat!("Millstream ", env!("CARGO_PKG_VERSION")));
         let mut page = Vec::new();
-        man.render(&mut page).expect("memory can be written to");
+        man.render(&mut page).expect("writing to memory cannot fail");
         pages.push((man.get_filename(), with_examples(&String::from_utf8_lossy(&page))));
     }
     pages
 }
 
-/// What stands below the options in `--help` is one section to the generator.
+/// Splits the text after the options, which the generator emits as one section, into NOTES and EXAMPLES.
 fn with_examples(page: &str) -> String {
     let page = page.replace("\nExamples:\n", "\n.SH EXAMPLES\n");
     page.replace(".SH EXTRA\n.SH EXAMPLES", ".SH EXAMPLES").replace(".SH EXTRA\n", ".SH NOTES\n")

@@ -1,4 +1,4 @@
-//! Standard output: tables for people, tabs for pipes, JSON for programs.
+//! Standard output: aligned tables on a terminal, tab-separated tables in pipes, and JSON.
 
 use std::io::{self, BufWriter, IsTerminal, Write};
 
@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::failure::Failure;
 
-/// For which the shapes of `--json` are kept; a change that breaks readers raises it.
+/// The version of the `--json` formats. An incompatible change increments it.
 pub(crate) const JSON_VERSION: u32 = 1;
 
 pub(crate) struct Output<'w> {
@@ -34,14 +34,14 @@ impl<'w> Output<'w> {
         self.bytes(b"\n")
     }
 
-    /// One value on one line.
+    /// Writes a value as one line of JSON.
     pub(crate) fn json(&mut self, value: &impl Serialize) -> Result<(), Failure> {
-        let text = serde_json::to_vec(value).expect("our values have text keys and finite numbers");
+        let text = serde_json::to_vec(value).expect("output values have string keys and finite numbers");
         self.bytes(&text)?;
         self.bytes(b"\n")
     }
 
-    /// Aligned on a terminal, separated by tabs elsewhere.
+    /// Writes a table, aligned on a terminal and tab-separated otherwise.
     pub(crate) fn table(&mut self, table: &Table) -> Result<(), Failure> {
         let widths: Vec<usize> = (0..table.head.len())
             .map(|column| table.lines().map(|line| line[column].chars().count()).max().unwrap_or(0))
@@ -63,7 +63,7 @@ impl<'w> Output<'w> {
     }
 }
 
-/// Rows under a head.
+/// A header and its rows.
 pub(crate) struct Table {
     head: Vec<String>,
     rows: Vec<Vec<String>>,
@@ -75,7 +75,7 @@ impl Table {
     }
 
     pub(crate) fn row(&mut self, cells: Vec<String>) {
-        assert_eq!(cells.len(), self.head.len(), "a cell for every column");
+        assert_eq!(cells.len(), self.head.len(), "a row must have one cell per column");
         self.rows.push(cells);
     }
 

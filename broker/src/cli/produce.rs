@@ -1,4 +1,4 @@
-//! `millstream produce`: lines in, records out.
+//! `millstream produce`: produces one record per input line.
 
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
@@ -19,55 +19,55 @@ mod sender;
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "Each line is a record. Without --partition records with equal keys share a partition, chosen as \
-Kafka's clients choose it. The command returns when the broker has acknowledged everything.
-
-Examples:
-  echo hello | millstream produce greetings
-  millstream produce users -K : <<< 'alice:{\"age\": 30}'
-  echo 'alice:' | millstream produce users -K : -Z                  # a tombstone
-  millstream produce logs --file access.log -z zstd -H source=web
-  millstream consume orders -e -J | millstream produce copy --json  # with keys, headers and times"
+    after_help = "Each line is one record. Without --partition, records with equal keys go to the same partition, \
+         chosen as by Kafka's default partitioner. The command exits once the broker has acknowledged \
+         all records.\n\nExamples:\n  echo hello | millstream produce greetings\n  millstream produce \
+         users -K : <<< 'alice:{\"age\": 30}'\n  echo 'alice:' | millstream produce users -K : \
+         -Z                  # a tombstone\n  millstream produce logs --file access.log -z zstd -H \
+         source=web\n  millstream consume orders -e -J | millstream produce copy --json  # with keys, \
+         headers and timestamps"
 )]
 pub(crate) struct Arguments {
-    /// Where the records go; made if the broker may make topics (auto.create.topics.enable)
+    /// The topic to produce to; created if the broker has auto.create.topics.enable
     topic: String,
     #[command(flatten)]
     brokers: Brokers,
     /// Read from a file instead of standard input; may be repeated
     #[arg(long = "file", value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Split each line into key and payload where this first stands; \t and \x1f are understood
+    /// Split each line into key and payload at the first occurrence of this delimiter; escapes such as \t and
+    /// \x1f are supported
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = bytes, conflicts_with = "json")]
     key_delimiter: Option<Bytes>,
-    /// The key of records that bring none
+    /// The key for records that have none
     #[arg(short, long, value_name = "TEXT")]
     key: Option<String>,
-    /// A header for every record; may be repeated
+    /// Add a header to every record; may be repeated
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = header)]
     headers: Vec<Header>,
-    /// Send everything to this partition
+    /// Send all records to this partition
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
-    /// none, gzip, snappy, lz4 or zstd
+    /// Compression codec: none, gzip, snappy, lz4 or zstd
     #[arg(short = 'z', long, value_name = "CODEC", default_value = "none", value_parser = codec)]
     compression: Codec,
-    /// When a record counts as written: all (replicas in sync have it), 1 (the leader has it) or 0 (nobody is asked)
+    /// Acknowledgement to wait for: all (all in-sync replicas), 1 (the leader) or 0 (none)
     #[arg(long, default_value = "all", value_parser = acks, allow_hyphen_values = true)]
     acks: i16,
-    /// Lines are JSON as `consume -J` writes it: key, payload, headers, partition, ts; empty ones are passed over
+    /// Parse lines as JSON in the format of `consume -J` (key, payload, headers, partition, ts); empty lines
+    /// are skipped
     #[arg(long)]
     json: bool,
-    /// Send empty payloads, and empty keys, as null
+    /// Send empty payloads and keys as null
     #[arg(short = 'Z', long)]
     null: bool,
-    /// Without a producer id: a retry may write a record twice
+    /// Disable idempotence; a retry may then write a record twice
     #[arg(long)]
     no_idempotence: bool,
-    /// How much to collect for one partition before it is sent
+    /// The batch size per partition
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 10)]
     batch_bytes: usize,
-    /// Tell where each batch went
+    /// Print the partition and offsets of each batch
     #[arg(short, long)]
     verbose: bool,
 }
@@ -120,7 +120,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     progress.finish();
     if arguments.verbose || io::stderr().is_terminal() {
         let (records, s) = (sender.sent(), if sender.sent() == 1 { "" } else { "s" });
-        // Said for comfort only: the exit code says the same.
+        // Informational only, so a write error is ignored. The exit code reports success.
         let _ = writeln!(io::stderr(), "{records} record{s} to {}", arguments.topic);
     }
     Ok(())
@@ -128,12 +128,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 fn bytes(text: &str) -> Result<Bytes, String> {
     match unescape(text)? {
-        bytes if bytes.is_empty() => Err("an empty delimiter splits nothing".to_owned()),
+        bytes if bytes.is_empty() => Err("the delimiter must not be empty".to_owned()),
         bytes => Ok(Bytes(bytes)),
     }
 }
 
-/// `NAME=VALUE`; without the sign the value is null.
+/// Parses `NAME=VALUE`. Without `=`, the value is null.
 fn header(text: &str) -> Result<Header, String> {
     let (name, value) = text.split_once('=').map_or((text, None), |(name, value)| (name, Some(value)));
     if name.is_empty() {

@@ -1,4 +1,4 @@
-//! A bar for what takes longer than a second, on a terminal only.
+//! A progress bar that appears after one second, and only on a terminal.
 #![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read the clock")]
 
 use std::io::{self, IsTerminal};
@@ -15,7 +15,7 @@ pub(crate) enum Unit {
 pub(crate) struct Progress {
     bar: ProgressBar,
     started: Instant,
-    /// It is not shown yet, and will be if it takes long.
+    /// Whether the bar is still hidden and will appear if the operation takes long enough.
     may_come: bool,
 }
 
@@ -28,21 +28,21 @@ impl Progress {
             Unit::Records => "{wide_bar} {human_pos}/{human_len} records {eta} left",
         };
         let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::hidden());
-        bar.set_style(ProgressStyle::with_template(look).expect("the template is right"));
+        bar.set_style(ProgressStyle::with_template(look).expect("the template is valid"));
         Self { bar, started: Instant::now(), may_come: true }
     }
 
-    /// For a command whose output would run through the bar if both were on the terminal.
+    /// Creates a bar that stays hidden if standard output is a terminal, where the output would garble it.
     pub(crate) fn beside_output(unit: Unit) -> Self {
         Self { may_come: !io::stdout().is_terminal(), ..Self::new(unit) }
     }
 
-    /// Never shown.
+    /// Creates a bar that is never shown.
     pub(crate) fn hidden() -> Self {
         Self { may_come: false, ..Self::new(Unit::Bytes) }
     }
 
-    /// How much there is to do.
+    /// Sets the total amount of work.
     pub(crate) fn expect(&self, all: u64) {
         self.bar.set_length(all);
     }
@@ -50,18 +50,18 @@ impl Progress {
     pub(crate) fn advance(&mut self, by: u64) {
         self.bar.inc(by);
         if self.may_come && self.started.elapsed() > QUIET {
-            // Draws nothing if this is no terminal.
+            // Draws nothing if standard error is not a terminal.
             self.bar.set_draw_target(ProgressDrawTarget::stderr());
             self.may_come = false;
         }
     }
 
-    /// Prints without tearing the bar.
+    /// Hides the bar while `print` runs.
     pub(crate) fn aside<T>(&self, print: impl FnOnce() -> T) -> T {
         self.bar.suspend(print)
     }
 
-    /// Takes the bar away. How much was done, and how long it took.
+    /// Clears the bar. Returns the amount of work done and the elapsed time.
     pub(crate) fn finish(&self) -> (u64, Duration) {
         self.bar.finish_and_clear();
         (self.bar.position(), self.started.elapsed())

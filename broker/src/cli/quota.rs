@@ -1,4 +1,4 @@
-//! `millstream quota`: how much users, clients and addresses may have.
+//! `millstream quota`: manages the quotas of users, client IDs and IP addresses.
 
 use super::client::quotas::{CLIENTS, Entity, IPS, USERS};
 use super::failure::Failure;
@@ -30,25 +30,25 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
 }
 
-/// Whom quotas are for, in the words of Kafka's own tool.
+/// The quota entity. The options have the same names as in Kafka's own tool.
 #[derive(clap::Args, Clone, Debug, Default)]
 struct Whose {
-    /// A user; with --client, only that client of the user
+    /// A user; with --client, only that user's clients with that client.id
     #[arg(long, value_name = "NAME", conflicts_with = "user_defaults")]
     user: Option<String>,
-    /// Every user without a quota of its own
+    /// The default for all users without a quota of their own
     #[arg(long)]
     user_defaults: bool,
     /// Clients with this client.id
     #[arg(long, value_name = "ID", conflicts_with = "client_defaults")]
     client: Option<String>,
-    /// Every client.id without a quota of its own
+    /// The default for all client IDs without a quota of their own
     #[arg(long)]
     client_defaults: bool,
-    /// An address that connections come from
+    /// A client IP address
     #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["ip_defaults", "user", "user_defaults", "client", "client_defaults"])]
     ip: Option<String>,
-    /// Every address without a quota of its own
+    /// The default for all IP addresses without a quota of their own
     #[arg(long, conflicts_with_all = ["user", "user_defaults", "client", "client_defaults"])]
     ip_defaults: bool,
 }
@@ -65,18 +65,18 @@ impl Whose {
     }
 
     /// # Errors
-    /// If nobody is named.
+    /// If no entity was specified.
     fn required(&self) -> Result<Entity, Failure> {
         let entity = self.entity();
         if entity.is_empty() {
-            let next = "say --user, --client or --ip, or one of them with -defaults for all others";
-            return Err(Failure::usage("whose quota is it?".to_owned()).next(next));
+            let next = "use --user, --client or --ip, or --user-defaults, --client-defaults or --ip-defaults";
+            return Err(Failure::usage("no quota entity was specified".to_owned()).next(next));
         }
         Ok(entity)
     }
 }
 
-/// For people.
+/// Formats an entity for display.
 fn told(entity: &Entity) -> String {
     let part = |(kind, name): &(String, Option<String>)| {
         let kind = if kind == CLIENTS { "client" } else { kind.as_str() };

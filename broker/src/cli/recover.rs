@@ -24,18 +24,16 @@ mod owner;
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "After a kill or a power cut the newest acknowledged records may be only in commit logs. `millstream start` \
-replays them by itself. Run this before anything else uses the files: Apache Kafka, an earlier Millstream, a tool that reads \
-segments. It needs no listener and no controller, does nothing after a clean stop, and may be interrupted and run again.
-
-Name all data directories of the broker, or its configuration; variables count as they do for `millstream start`. Run by root, \
-it acts as the user who owns the commit logs. Ends with 0 if no commit log is left, and with 1 if a directory cannot be used \
-or a partition cannot be replayed; its commit logs are kept then.
-
-Examples:
-  millstream recover --data-dir /var/lib/millstream
-  millstream recover --data-dir /disk1/kafka --data-dir /disk2/kafka
-  millstream recover --config /opt/kafka/config/server.properties"
+    after_help = "After a kill or a power loss, the newest acknowledged records may exist only in commit logs. \
+         `millstream start` replays them automatically. Run this command before anything else uses the \
+         files: Apache Kafka, an earlier Millstream, or a tool that reads segments. It needs no listener \
+         and no controller, does nothing after a clean shutdown, and may be interrupted and run \
+         again.\n\nPass all data directories of the broker, or its configuration; environment variables \
+         apply as they do for `millstream start`. When run as root, it switches to the user who owns the \
+         commit logs. Exits with 0 if no commit log is left. Exits with 1 if a directory is unusable or \
+         a partition cannot be replayed, and then keeps the affected commit logs.\n\nExamples:\n  \
+         millstream recover --data-dir /var/lib/millstream\n  millstream recover --data-dir /disk1/kafka \
+         --data-dir /disk2/kafka\n  millstream recover --config /opt/kafka/config/server.properties"
 )]
 pub(crate) struct Arguments {
     /// A data directory (log.dirs, metadata.log.dir); may be repeated
@@ -44,16 +42,16 @@ pub(crate) struct Arguments {
     /// The broker's configuration file: TOML or Apache Kafka's server.properties
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// With the defaults of `start --dev`: data in ./millstream-data
+    /// Use the defaults of `start --dev`: data in ./millstream-data
     #[arg(long)]
     dev: bool,
-    /// One setting, over file and environment; may be repeated
+    /// Set a setting, overriding the file and the environment; may be repeated
     #[arg(long = "set", value_name = "KEY=VALUE")]
     settings: Vec<String>,
-    /// One setting that holds unless anything else gives it; may be repeated
+    /// Set a default that applies unless the setting is configured elsewhere; may be repeated
     #[arg(long = "default", value_name = "KEY=VALUE")]
     defaults: Vec<String>,
-    /// Form of the log lines on standard error
+    /// Format of the log lines on standard error
     #[arg(long, value_enum, default_value_t)]
     log_format: LogFormat,
 }
@@ -67,7 +65,7 @@ struct Directory {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     logging::start(arguments.log_format);
     let (paths, statics, reactor) = configured(arguments)?;
-    // As at a start, a failed disk does not hold up the others.
+    // As at startup, a failed disk does not block the others.
     let (mut dirs, mut problems) = (Vec::new(), Vec::new());
     let mut seen = BTreeSet::new();
     for path in
@@ -92,7 +90,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .next("correct this and run the command again, or start Millstream and stop it"))
 }
 
-/// The data directories, the broker's defaults for topics, and its reactor.
+/// Returns the data directories, the broker's topic defaults and the reactor kind.
 fn configured(arguments: &Arguments) -> Result<(Vec<PathBuf>, Overrides, Kind), Failure> {
     let Arguments { data_dirs, config, dev, settings, defaults, .. } = arguments;
     if !data_dirs.is_empty() && config.is_none() && settings.is_empty() && defaults.is_empty() {
@@ -162,7 +160,7 @@ fn recover(dirs: &[Directory], statics: Overrides, reactor: Kind) -> Result<Repo
     recovery.run().map_err(|error| Failure::failed(error.to_string()).next(next))
 }
 
-/// Logs that have a directory are replayed without it.
+/// Reads the metadata log, if possible. Partitions that already have a directory can be replayed without it.
 fn metadata(dirs: &[Directory], statics: Overrides) -> Option<NodeMetadata> {
     let holders: Vec<_> = dirs.iter().filter(|dir| dir.path.join(METADATA_LOG).is_dir()).collect();
     let [Directory { path, identity, .. }] = holders[..] else { return None };

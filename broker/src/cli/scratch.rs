@@ -1,11 +1,11 @@
-//! Folders for tests that need real files.
+//! Temporary directories for tests that need real files.
 #![allow(clippy::disallowed_methods, reason = "tests of offline tools need plain files")]
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::{env, fs, process};
 
-/// Empty at first, gone in the end.
+/// A temporary directory that is removed on drop.
 pub(crate) struct Folder(PathBuf);
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
@@ -18,7 +18,7 @@ impl Folder {
         Self(path)
     }
 
-    /// With a copy of a folder of files that Apache Kafka wrote.
+    /// Creates a temporary copy of a fixture directory written by Apache Kafka.
     pub(crate) fn of_kafka(name: &str) -> Self {
         Self::copy_of(&kafka_files().join(name))
     }
@@ -40,7 +40,7 @@ impl Drop for Folder {
     }
 }
 
-/// What Apache Kafka 4.3 left behind.
+/// Returns the path of the fixtures written by Apache Kafka 4.3.
 pub(crate) fn kafka_files() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../storage/tests/fixtures/kafka-4.3")
 }

@@ -16,31 +16,32 @@ use crate::server;
   millstream start --config /opt/kafka/config/server.properties
   millstream start --dev --listen 127.0.0.1:9192 --set num.partitions=8")]
 pub(crate) struct Arguments {
-    /// A broker to try things on: listens on 127.0.0.1:9092, data in ./millstream-data, no pinning
+    /// Development mode: listen on 127.0.0.1:9092, store data in ./millstream-data, and do not pin cores to
+    /// CPUs
     #[arg(long)]
     dev: bool,
-    /// Configuration file: TOML with Kafka's names for Kafka's settings, or Apache Kafka's own server.properties
+    /// Configuration file: TOML that uses Kafka's setting names, or Apache Kafka's server.properties
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Where the data is (log.dirs)
+    /// The data directory (log.dirs)
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Address for clients (listeners=PLAINTEXT://HOST:PORT)
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
-    /// Address for metrics and health over HTTP
+    /// Address for the HTTP metrics and health endpoints
     #[arg(long, value_name = "HOST:PORT")]
     http: Option<String>,
-    /// Cores to use; all this process may use, if not said
+    /// Number of cores to use; defaults to all CPUs available to this process
     #[arg(long, value_name = "N")]
     shards: Option<usize>,
-    /// One setting, over file and environment; may be repeated
+    /// Set a setting, overriding the file and the environment; may be repeated
     #[arg(long = "set", value_name = "KEY=VALUE")]
     settings: Vec<String>,
-    /// One setting that holds unless anything else gives it; may be repeated
+    /// Set a default that applies unless the setting is configured elsewhere; may be repeated
     #[arg(long = "default", value_name = "KEY=VALUE")]
     defaults: Vec<String>,
-    /// Form of the log lines on standard error
+    /// Format of the log lines on standard error
     #[arg(long, value_enum, default_value_t)]
     log_format: LogFormat,
 }
@@ -72,7 +73,7 @@ pub(crate) fn run(arguments: &Arguments) -> ExitCode {
     }
 }
 
-/// Other people's variables may be anything.
+/// Converts an environment variable to text. Unrelated variables need not be valid UTF-8.
 fn as_text((name, value): (OsString, OsString)) -> Option<(String, String)> {
     Some((name.into_string().ok()?, value.to_string_lossy().into_owned()))
 }
@@ -82,7 +83,7 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
     std::fs::read(path).map_err(|error| error.to_string())
 }
 
-/// Defaults, the file, the environment, the command line: what comes later counts more.
+/// Loads the configuration. In increasing precedence: defaults, the file, the environment, the command line.
 #[allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
 pub(crate) fn configured(file: Option<&Path>, command_line: &CommandLine) -> Result<Config, String> {
     let environment: Vec<_> = std::env::vars_os().filter_map(as_text).collect();
@@ -108,8 +109,8 @@ pub(crate) fn configured(file: Option<&Path>, command_line: &CommandLine) -> Res
     Config::load(&sources).map_err(|error| error.to_string())
 }
 
-/// In the container image, the first of `paths` that exists. One that cannot be examined counts, and fails
-/// the start: it may hold the security settings.
+/// In the container image, returns the first of `paths` that exists. A path that cannot be checked is also
+/// returned, and then fails startup, because the file may contain the security settings.
 #[allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
 fn mounted_file<'a>(environment: &[(String, String)], paths: &[&'a str]) -> Option<&'a Path> {
     let mut paths = paths.iter().map(|path| Path::new(*path));

@@ -1,4 +1,4 @@
-//! `millstream topic`: what topics there are; makes and removes them.
+//! `millstream topic`: lists, creates, describes and deletes topics.
 
 use super::failure::Failure;
 
@@ -19,7 +19,7 @@ enum Command {
     List(list::Arguments),
     /// Create topics
     Create(create::Arguments),
-    /// Show a topic's partitions, leaders, offsets and what is configured unlike the default
+    /// Show a topic's partitions, leaders, offsets and non-default settings
     Describe(describe::Arguments),
     /// Delete topics and all their records
     Delete(delete::Arguments),

@@ -1,4 +1,4 @@
-//! `millstream transaction`: who writes in transactions, where they stand, and an end to those that hang.
+//! `millstream transaction`: lists and describes transactions, and ends hanging ones.
 
 use super::failure::Failure;
 
@@ -18,13 +18,13 @@ pub(crate) struct Arguments {
 
 #[derive(clap::Subcommand)]
 enum Command {
-    /// List transactional ids, or transactions that hang
+    /// List transactional IDs, or hanging transactions
     List(list::Arguments),
-    /// Show a transactional id's producer and transaction
+    /// Show the producer and current transaction of a transactional ID
     Describe(describe::Arguments),
-    /// Abort a producer's transaction and shut the producer out, or abort transactions that hang
+    /// Abort a producer's transaction and fence the producer, or abort hanging transactions
     Abort(abort::Arguments),
-    /// Commit transactions that hang although their coordinator recorded a commit
+    /// Commit hanging transactions for which the coordinator recorded a commit
     Commit(commit::Arguments),
 }
 
@@ -39,5 +39,5 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 fn no_such_id(id: &str) -> Failure {
     Failure::failed(format!("there is no transactional id {id}"))
-        .next("`millstream transaction list` shows what there is")
+        .next("list the transactional IDs with `millstream transaction list`")
 }

@@ -1,4 +1,4 @@
-//! `millstream user`: who can log in with a password that the cluster keeps (SCRAM).
+//! `millstream user`: manages the SCRAM credentials stored in the cluster.
 
 use crate::security::scram::Hash;
 
@@ -16,9 +16,9 @@ pub(crate) struct Arguments {
 
 #[derive(clap::Subcommand)]
 enum Command {
-    /// List users and how they log in
+    /// List users and their SCRAM mechanisms
     List(list::Arguments),
-    /// Add a user, or give one a new password
+    /// Add a user, or change a user's password
     Add(add::Arguments),
     /// Remove users
     Remove(remove::Arguments),
@@ -32,7 +32,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
 }
 
-/// How a user logs in.
+/// A SCRAM mechanism.
 #[derive(Clone, Copy, clap::ValueEnum)]
 enum Mechanism {
     #[value(name = "SCRAM-SHA-256")]

@@ -1,4 +1,4 @@
-//! Who decides who may do what, and what is written down of it.
+//! The authorizer and audit log settings.
 
 use cluster::access::{Authorizer, Principal};
 
@@ -6,10 +6,10 @@ use super::values::{Problem, Values};
 
 pub(super) const AUTHORIZER: &str = "authorizer.class.name";
 const SUPER_USERS: &str = "super.users";
-/// Kafka's own, which the broker has built in.
+/// Kafka's standard authorizer, which is built in.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// What of the authorizer's decisions is written down.
+/// Which authorization decisions are logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AuditLog {
     Off,
@@ -26,7 +26,8 @@ impl AuditLog {
         }
     }
 
-    /// Kafka: to go without what was not asked for by name is nobody's attempt.
+    /// Whether a decision is logged. Kafka: filtering out a resource that the client did not request by name
+    /// is not a denied attempt.
     pub(crate) fn takes(self, is_allowed: bool, is_attempt: bool) -> bool {
         match self {
             Self::Off => false,
@@ -36,8 +37,9 @@ impl AuditLog {
     }
 }
 
-/// `None`: nobody, and everybody may do everything. In the place of a plug-in Kafka's own decides, if that takes nothing from who comes
-/// without a login; else a start is refused that would forget the plug-in's rules.
+/// Returns the authorizer, or `None` if authorization is disabled. A plug-in class is replaced by the
+/// standard authorizer if anonymous clients are super users and so lose no permissions. Otherwise it is an
+/// error, because the plug-in's rules would be lost.
 pub(super) fn authorizer(values: &Values, warnings: &mut Vec<String>) -> Result<Option<Authorizer>, Problem> {
     let class = values.text(AUTHORIZER).unwrap_or_default();
     if class.is_empty() {
@@ -48,16 +50,18 @@ pub(super) fn authorizer(values: &Values, warnings: &mut Vec<String>) -> Result<
     if class != STANDARD_AUTHORIZER {
         if !super_users.contains(&Principal::anonymous()) {
             let message = format!(
-                "`{class}` is a plug-in, and those are not supported; `{STANDARD_AUTHORIZER}` is built in, and without any \
-                 everybody may do everything: `--set {AUTHORIZER}=`"
+                "`{class}` is a plug-in, and those are not supported; use the built-in \
+                 `{STANDARD_AUTHORIZER}`, or disable authorization and allow everything with `--set \
+                 {AUTHORIZER}=`"
             );
             return Err(values.problem(AUTHORIZER, message));
         }
         warnings.push(format!(
-            "`{class}` is a plug-in, and those are not supported: Kafka's own authorizer decides in its place"
+            "`{class}` is a plug-in, and those are not supported: Kafka's standard authorizer is used instead"
         ));
     }
-    // A plug-in keeps its rules elsewhere: no ACL would be found, and everybody who logs in could do everything.
+    // A plug-in stores its rules elsewhere, so no ACL would be found and every authenticated user could do
+    // everything.
     let allow_everyone_if_no_acl_found =
         class == STANDARD_AUTHORIZER && values.boolean("allow.everyone.if.no.acl.found");
     Ok(Some(Authorizer { super_users, allow_everyone_if_no_acl_found }))

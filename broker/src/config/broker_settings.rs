@@ -1,7 +1,7 @@
-//! Every setting that Apache Kafka 4.4 has for a broker, and what this one makes of it.
+//! The table of all broker settings of Apache Kafka 4.4, and how Millstream supports each.
 //!
-//! Facts (types, defaults, bounds, what can change while running) are Kafka's. What a setting does here is said by its
-//! [`Standing`]: a setting that would do nothing is either accepted for a reason that can be read, or refused.
+//! Types, defaults, bounds and update modes are Kafka's. Each setting's [`Standing`] gives its support level:
+//! a setting without effect is either accepted, with a documented reason, or rejected.
 
 mod groups;
 mod log;
@@ -28,23 +28,23 @@ use cluster::topic_settings::TOPIC_SETTINGS;
 
 use self::Update::{ClusterWide, PerBroker, ReadOnly};
 
-/// A row of the table.
+/// One broker setting.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BrokerSetting {
     pub(crate) setting: Setting,
     pub(crate) update: Update,
-    /// Kafka: never shown, for tests and tuning.
+    /// Kafka: an internal setting for tests and tuning, which is never shown.
     pub(crate) is_internal: bool,
 }
 
-/// Who can change a setting while the broker runs.
+/// The dynamic update mode of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Update {
-    /// Nobody.
+    /// Cannot be changed at runtime.
     ReadOnly,
-    /// Each broker for itself.
+    /// Can be changed for a single broker.
     PerBroker,
-    /// Each broker for itself, or the cluster for all.
+    /// Can be changed for a single broker, or as a cluster-wide default.
     ClusterWide,
 }
 
@@ -59,7 +59,7 @@ impl Update {
     }
 }
 
-/// Settings by area, each with what the area is about.
+/// The settings by area, with each area's title.
 pub(crate) const AREAS: &[(&str, &[BrokerSetting])] = &[
     ("The node and its controller", node::SETTINGS),
     ("Listeners, connections and requests", network::SETTINGS),
@@ -73,7 +73,7 @@ pub(crate) const AREAS: &[(&str, &[BrokerSetting])] = &[
     ("Metrics and configuration", operation::SETTINGS),
 ];
 
-/// All settings, area after area.
+/// Returns the settings of all areas.
 pub(crate) fn all() -> impl Iterator<Item = &'static BrokerSetting> {
     AREAS.iter().flat_map(|(_, settings)| settings.iter())
 }
@@ -83,8 +83,8 @@ pub(crate) fn find(name: &str) -> Option<&'static BrokerSetting> {
 }
 
 impl BrokerSetting {
-    /// The names under which DescribeConfigs looks for a value, the strongest first. Kafka: several units of one time
-    /// stand for each other.
+    /// Returns the names under which DescribeConfigs looks for a value, highest precedence first. Kafka:
+    /// settings for the same duration in different units are synonyms.
     pub(crate) fn synonyms(&'static self) -> &'static [&'static str] {
         match self.setting.name {
             "log.roll.ms" | "log.roll.hours" => &["log.roll.ms", "log.roll.hours"],
@@ -99,7 +99,7 @@ impl BrokerSetting {
         }
     }
 
-    /// The topic setting it is the default of.
+    /// Returns the topic setting that takes its default from this setting.
     #[cfg(test)]
     pub(crate) fn topic_setting(&self) -> Option<&'static str> {
         let inherits = |synonyms: &[cluster::topic_settings::Synonym]| {
@@ -108,7 +108,7 @@ impl BrokerSetting {
         TOPIC_SETTINGS.iter().find(|topic| inherits(topic.synonyms)).map(|topic| topic.setting.name)
     }
 
-    /// Why a value must not be given, although it is valid.
+    /// Whether a valid value must be rejected because the setting is not supported yet.
     pub(crate) fn is_refused(&self, value: &Value) -> bool {
         let is_empty = matches!(value, Value::Text(text) if text.is_empty());
         let is_nothing = self.setting.default == Null && is_empty;
@@ -121,8 +121,8 @@ impl BrokerSetting {
     }
 }
 
-/// What a cluster of one node has instead of Kafka's defaults: nothing can have three replicas there, and there is only
-/// one thing to be.
+/// The defaults that replace Kafka's on a standalone node, which cannot have three replicas and has only one
+/// possible role.
 pub(crate) const SINGLE_NODE: &[(&str, &str)] = &[
     ("node.id", "1"),
     ("process.roles", "broker,controller"),
@@ -134,32 +134,34 @@ pub(crate) const SINGLE_NODE: &[(&str, &str)] = &[
     ("share.coordinator.state.topic.min.isr", "1"),
 ];
 
-/// How many replicas topics get whose creator does not say, and that of the groups. Here one, whatever they say.
+/// The replication factors of new topics and of the offsets topic. A standalone node always uses 1.
 pub(crate) const REPLICATION_FACTORS: [&str; 2] =
     ["default.replication.factor", "offsets.topic.replication.factor"];
 
-/// Names that Kafka leaves to its authorizer. It shows that they are set, and not to what.
+/// Settings that Kafka passes to its authorizer. DescribeConfigs shows that they are set, but not their
+/// values.
 pub(crate) const OF_THE_AUTHORIZER: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
 
-// Why a setting has no effect here.
+// Reasons why a setting is accepted but has no effect.
 const EMBEDDED: &str =
-    "controllers go by it: the one in this process is alone, and other nodes have their own";
-const BY_THE_SECOND: &str = "a throttle of replicas holds from second to second";
-const PATIENT: &str = "each request to another node has a time of its own";
+    "it configures controllers, and the embedded controller is standalone while external ones have their \
+     own configuration";
+const BY_THE_SECOND: &str = "replication throttles are enforced per second";
+const PATIENT: &str = "each request to another node has its own timeout";
 const CORES: &str = "cores take the place of thread pools and their queues";
-const KERNEL: &str = "the kernel sizes the buffers of sockets";
-const WAITING: &str = "what waits is not gathered in a purgatory";
-const FORMATS: &str = "PEM, PKCS12 and JKS are recognized by the content";
-const RUSTLS: &str = "TLS is not Java's here";
-const JMX: &str = "metrics are served over HTTP, and always all of them";
+const KERNEL: &str = "the kernel sizes socket buffers";
+const WAITING: &str = "delayed operations are not kept in a purgatory";
+const FORMATS: &str = "PEM, PKCS12 and JKS are detected from the content";
+const RUSTLS: &str = "TLS is not implemented with Java";
+const JMX: &str = "all metrics are always served over HTTP";
 const CATALOGUE: &str = "a catalogue of all logs is kept up to date instead";
-const DIRECT: &str = "reads are sized by the storage itself";
+const DIRECT: &str = "the storage layer chooses its own read sizes";
 const ASSIGNED_AT_ONCE: &str =
-    "partitions are distributed where the group lives, in no time worth another thread";
-const KERBEROS: &str = "a server needs no ticket, only its key";
-const SCOPES: &str = "what a token allows is not looked at, only whose it is";
-const RENEWED: &str = "this node logs in at others with a password, which does not expire";
-const LAZY: &str = "a forgotten producer is recognised when it is met";
+    "assignments are computed on the coordinator's core, too quickly to need another thread";
+const KERBEROS: &str = "a server needs only its key, not a ticket";
+const SCOPES: &str = "only a token's subject is used, not its scope";
+const RENEWED: &str = "this node authenticates to others with a password, which does not expire";
+const LAZY: &str = "an expired producer is detected when it is next accessed";
 
 #[allow(clippy::too_many_arguments, reason = "the columns of a table")]
 const fn row(
@@ -191,7 +193,7 @@ const fn internal(
     BrokerSetting { is_internal: true, ..row }
 }
 
-/// One that can change while the broker runs, and is no topic's default.
+/// Returns the row of a dynamic setting that is not the default of a topic setting.
 const fn live(name: &str) -> BrokerSetting {
     let mut at = 0;
     while at < LIVE_SETTINGS.len() {
@@ -200,10 +202,10 @@ const fn live(name: &str) -> BrokerSetting {
         }
         at += 1;
     }
-    panic!("no setting of that name changes while the broker runs")
+    panic!("there is no dynamic setting of that name")
 }
 
-/// A topic's default stands as the topic's setting does.
+/// Returns the support level of the topic setting that takes its default from the broker setting `name`.
 const fn as_topic(name: &str) -> Standing {
     let mut at = 0;
     while at < TOPIC_SETTINGS.len() {
@@ -217,7 +219,7 @@ const fn as_topic(name: &str) -> Standing {
         }
         at += 1;
     }
-    panic!("no topic setting takes its default from this")
+    panic!("no topic setting takes its default from this setting")
 }
 
 const fn same(a: &str, b: &str) -> bool {

@@ -1,4 +1,4 @@
-//! The properties file of a Kafka client, which the command line takes as Kafka's own tools do.
+//! Reads a Kafka client's properties file, which the command line accepts as Kafka's own tools do.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use super::ConfigError;
 use super::encoding::{Decoded, decode};
 use super::properties;
 
-/// What a file says, by name.
+/// Returns the properties by name.
 pub(crate) fn read(path: &str, bytes: &[u8]) -> Result<BTreeMap<String, String>, ConfigError> {
     let (Decoded::Unicode(text) | Decoded::Latin1(text)) = decode(bytes);
     let entries = properties::read(path, &text).map_err(ConfigError)?;

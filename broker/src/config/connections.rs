@@ -1,4 +1,5 @@
-//! `max.connections*` and `max.connection.creation.rate`, for all connections, those of a listener and those of an address.
+//! The `max.connections*` and `max.connection.creation.rate` limits: broker-wide, per listener and per IP
+//! address.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,14 +15,14 @@ pub(crate) struct ConnectionLimits {
     /// By the listener's name.
     pub(crate) by_listener: BTreeMap<String, Limit>,
     pub(crate) per_address: usize,
-    /// Those that have another limit.
+    /// The overrides of `per_address`.
     pub(crate) by_address: BTreeMap<IpAddr, usize>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Limit {
     pub(crate) connections: usize,
-    /// New ones.
+    /// The maximum number of new connections per second.
     pub(crate) a_second: i32,
 }
 

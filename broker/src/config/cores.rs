@@ -1,4 +1,4 @@
-//! How many cores there are, and what each is given.
+//! Determines the number of cores and the settings of each.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use storage::commit_log::Limits;
 use super::values::{Problem, Values};
 use super::{Core, IDS_PER_BROKER, Listener, or_told};
 
-/// More cores than this are a mistake.
+/// A larger number of cores is assumed to be a mistake.
 pub(super) const CORES_MAX: usize = 1024;
 
 pub(super) fn planned_cores(
@@ -20,7 +20,7 @@ pub(super) fn planned_cores(
 ) -> Vec<Core> {
     let count = or_told(core_count(values, own.len(), cpus).map(Some), problems);
     let cores = count.map(|count| plan_cores(values, own, count)).unwrap_or_default();
-    // Else it would blame what could not be read.
+    // Skip this check after an error, or it would report listeners that merely failed to parse as missing.
     if problems.is_empty() {
         problems.extend(core_nodes(values, listeners, cores.len()).err());
     }
@@ -47,21 +47,21 @@ fn core_count(values: &Values, described: usize, cpus: usize) -> Result<usize, P
     Err(values.problem("cores", format!("{count} is not a number of cores from 1 to {CORES_MAX}")))
 }
 
-/// Whether each core can be a node.
+/// Validates `core_nodes`: every core needs a listener, and the cores' node IDs must fit in an `i32`.
 fn core_nodes(values: &Values, listeners: &[Listener], cores: usize) -> Result<(), Problem> {
     let own = listeners.iter().filter(|listener| listener.core.is_some()).count();
     let fits =
         values.int("node.id").checked_mul(IDS_PER_BROKER).and_then(|id| id.checked_add(IDS_PER_BROKER));
     let message = match fits {
         _ if !values.boolean("core_nodes") => return Ok(()),
-        _ if own < cores => format!("{own} of {cores} cores have a `listener`, and every one needs it"),
-        None => "`node.id` is too large for it".to_owned(),
+        _ if own < cores => format!("only {own} of {cores} cores have a `listener`, but `core_nodes` requires one for every core"),
+        None => "`node.id` is too large for `core_nodes`".to_owned(),
         Some(_) => return Ok(()),
     };
     Err(values.problem("core_nodes", message))
 }
 
-/// What each core says, or else what holds for all of them.
+/// Builds each core's settings from its `[[core]]` table, falling back to the node-wide values.
 fn plan_cores(values: &Values, cores: &[Values], count: usize) -> Vec<Core> {
     let nothing = Values::default();
     (0..count)

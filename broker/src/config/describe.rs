@@ -1,4 +1,4 @@
-//! What DescribeConfigs answers about a broker: every setting, its value, and where that comes from.
+//! Builds the DescribeConfigs result for a broker: every setting with its value and source.
 
 use cluster::live_settings;
 use cluster::metadata::configs::DescribedSynonym;
@@ -7,7 +7,7 @@ use cluster::metadata::{Described, Image, Overrides, ResourceKind, Source};
 use super::broker_settings::{self, BrokerSetting, OF_THE_AUTHORIZER, Update};
 use super::values::Values;
 
-/// All of a broker's settings, by name.
+/// Describes all settings of a broker, sorted by name.
 pub(crate) fn broker(values: &Values, node_id: i32, image: &Image) -> Vec<Described> {
     let layers = Layers {
         broker: image.configs.of(ResourceKind::Broker, &node_id.to_string()),
@@ -19,7 +19,7 @@ pub(crate) fn broker(values: &Values, node_id: i32, image: &Image) -> Vec<Descri
     lines.extend(
         OF_THE_AUTHORIZER.iter().filter(|name| values.given(name).is_some()).map(|name| unknown(name)),
     );
-    // Listeners' own, internal ones and throttles are described only while they are set.
+    // Per-listener settings, internal settings and throttles are described only while they are set.
     for (overrides, source) in
         [(layers.broker, Source::DynamicBroker), (layers.all_brokers, Source::DynamicDefault)]
     {
@@ -33,7 +33,7 @@ pub(crate) fn broker(values: &Values, node_id: i32, image: &Image) -> Vec<Descri
     lines
 }
 
-/// Kafka: a setting that nobody knows might be a secret.
+/// Kafka: an unknown setting is treated as sensitive.
 fn unknown(name: &str) -> Described {
     let source = Source::Static;
     Described {
@@ -48,7 +48,7 @@ fn unknown(name: &str) -> Described {
     }
 }
 
-/// What was set for all brokers together, by name.
+/// Describes the cluster-wide dynamic defaults, sorted by name.
 pub(crate) fn all_brokers(image: &Image) -> Vec<Described> {
     let all = image.configs.of(ResourceKind::Broker, "");
     all.into_iter()
@@ -57,11 +57,11 @@ pub(crate) fn all_brokers(image: &Image) -> Vec<Described> {
         .collect()
 }
 
-/// What was set while the broker runs.
+/// Describes a dynamically set value.
 fn set(name: &str, text: &str, source: Source) -> Described {
     let row = broker_settings::find(name);
     let setting = row.map(|row| row.setting).or_else(|| live_settings::find(name));
-    // Kafka: a setting that nobody knows might be a secret.
+    // Kafka: an unknown setting is treated as sensitive.
     let is_sensitive = setting.is_none_or(|setting| setting.kind.is_sensitive());
     let value = (!is_sensitive).then(|| text.to_owned());
     Described {
@@ -88,7 +88,7 @@ impl Layers<'_> {
         let is_sensitive = setting.kind.is_sensitive();
         let shown = |text: &str| (!is_sensitive).then(|| text.to_owned());
         let nearest = self.texts(setting.name).into_iter().next().map(|(text, _)| text);
-        // Kafka: the value is answered in its plain form, whatever it was written as.
+        // Kafka: the value is returned in normalized form, however it was written.
         let value = nearest.and_then(|text| match setting.parse(text) {
             Ok(value) => shown(&value.to_string()),
             Err(_) => shown(text),
@@ -106,7 +106,8 @@ impl Layers<'_> {
         }
     }
 
-    // Kafka: layer by layer, and what comes before the first mention of the setting itself is left out.
+    // Kafka: synonyms are ordered by source, and those before the first occurrence of the setting itself are
+    // omitted.
     fn synonyms(
         &self,
         row: &'static BrokerSetting,
@@ -124,7 +125,7 @@ impl Layers<'_> {
         all.into_iter().skip_while(|synonym| synonym.name != row.setting.name).collect()
     }
 
-    /// What the layers say of one name, the nearest first.
+    /// Returns the value of `name` in each layer, highest precedence first.
     fn texts(&self, name: &str) -> Vec<(&str, Source)> {
         let dynamic = self.broker.and_then(|set| set.get(name)).map(|text| (text, Source::DynamicBroker));
         let of_all =
@@ -144,7 +145,7 @@ mod tests {
     use super::*;
     use crate::config::values::Origin;
 
-    /// What Apache Kafka 4.3.1 answered, with what it was started with in the synonyms.
+    /// The DescribeConfigs response of Apache Kafka 4.3.1. The synonyms show how that broker was configured.
     const ANSWERED: &str = include_str!("describe/kafka_answers.tsv");
 
     fn line(described: &Described) -> String {
@@ -188,7 +189,7 @@ mod tests {
             }
         }
         let ours = broker(&values, 1, &image);
-        // 4.4 has more.
+        // Kafka 4.4 has more settings than 4.3.1.
         assert_eq!((ours.len(), ANSWERED.lines().skip(1).count()), (350, 340));
         let ours: Vec<String> = ours.iter().map(line).collect();
         for theirs in ANSWERED.lines().skip(1) {

@@ -1,9 +1,10 @@
-//! Files as editors save them: in UTF-8 or UTF-16, with or without a byte-order mark, or in an older code page.
+//! Decodes text files as editors save them: UTF-8 or UTF-16, with or without a byte-order mark, or a legacy
+//! code page.
 
-/// A file's characters.
+/// The decoded text of a file.
 pub(super) enum Decoded {
     Unicode(String),
-    /// No Unicode: each byte is taken for a character of Latin-1.
+    /// The file is not Unicode, so each byte was decoded as a Latin-1 character.
     Latin1(String),
 }
 

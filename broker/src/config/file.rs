@@ -1,7 +1,7 @@
-//! The configuration file: Apache Kafka's own, a properties file, or TOML with Kafka's names for Kafka's settings.
+//! Parses the configuration file: Apache Kafka's properties format, or TOML that uses Kafka's setting names.
 //!
-//! In TOML a dotted name makes tables inside tables; they are flattened again, so that `log.segment.bytes = 5`,
-//! `[log.segment]` with `bytes = 5`, and `"log.segment.bytes" = 5` say the same.
+//! In TOML a dotted name creates nested tables. They are flattened again, so that `log.segment.bytes = 5`,
+//! `[log.segment]` with `bytes = 5`, and `"log.segment.bytes" = 5` are equivalent.
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -10,13 +10,13 @@ use super::encoding::{Decoded, decode, latin_1};
 use super::properties;
 use super::values::{Origin, Problem};
 
-/// What a file says, in no particular order.
+/// The settings in a file, in no particular order.
 #[derive(Debug, Default)]
 pub(super) struct File {
-    /// A properties file, written for Apache Kafka.
+    /// Whether this is a properties file written for Apache Kafka.
     pub(super) is_kafkas: bool,
     pub(super) entries: Vec<Entry>,
-    /// One `[[core]]` each.
+    /// The entries of each `[[core]]` table.
     pub(super) cores: Vec<Vec<Entry>>,
 }
 
@@ -24,24 +24,24 @@ pub(super) struct File {
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) name: String,
-    /// As Kafka would write the value.
+    /// The value in Kafka's text form.
     pub(super) text: String,
-    /// Where its name is, and where its value.
+    /// The locations of the name and of the value.
     pub(super) name_at: Origin,
     pub(super) value_at: Origin,
 }
 
 impl Entry {
-    /// One that is not in a file.
+    /// Creates an entry that does not come from a file.
     pub(super) fn at(origin: Origin, name: &str, text: String) -> Self {
         Self { name: name.to_owned(), text, name_at: origin.clone(), value_at: origin }
     }
 }
 
-/// The table of a core's own settings.
+/// The name of the per-core tables.
 const CORE: &str = "core";
 
-/// Reads a file. Its name says what it is, or else what is in it.
+/// Parses a file. The format is determined by the extension, or else by the content.
 pub(super) fn read(path: &str, bytes: &[u8]) -> Result<File, Vec<Problem>> {
     let (text, is_unicode) = match decode(bytes) {
         Decoded::Unicode(text) => (text, true),
@@ -54,7 +54,7 @@ pub(super) fn read(path: &str, bytes: &[u8]) -> Result<File, Vec<Problem>> {
     };
     if is_named(".properties") {
         if text.trim().is_empty() {
-            // The defaults would be a new cluster, somewhere else.
+            // An empty file is an error, because the defaults would start a new cluster in another directory.
             let origin = Places { path, text: &text }.origin(0);
             return Err(vec![Problem { origin, message: "the file is empty".to_owned() }]);
         }
@@ -70,16 +70,17 @@ pub(super) fn read(path: &str, bytes: &[u8]) -> Result<File, Vec<Problem>> {
             let valid = std::str::from_utf8(bytes).map_or_else(|error| error.valid_up_to(), str::len);
             let before = String::from_utf8_lossy(&bytes[..valid]);
             let origin = Places { path, text: &before }.origin(before.len());
-            Err(vec![Problem { origin, message: "the file is not in UTF-8: save it as such".to_owned() }])
+            Err(vec![Problem { origin, message: "the file is not valid UTF-8: save it as UTF-8".to_owned() }])
         }
         read => read,
     }
 }
 
-/// Of a file that is called `.toml`.
-const NO_TOML: &str = "; if this is a properties file of Apache Kafka, let its name end with .properties";
+/// The hint for a file named `.toml` that looks like a properties file.
+const NO_TOML: &str = "; if this is an Apache Kafka properties file, give it the extension .properties";
 
-/// What Apache Kafka, to which every properties file is in Latin-1, reads for a setting, where that is something else.
+/// Returns the value that Apache Kafka would read for `entry`, if it differs. Kafka decodes every properties
+/// file as Latin-1.
 pub(super) fn misread_by_kafka(entry: &Entry, bytes: &[u8]) -> Option<String> {
     let entries = properties::read("", &latin_1(bytes)).ok()?;
     let text = entries.into_iter().find(|it| it.name == entry.name)?.text;
@@ -93,9 +94,9 @@ fn read_toml(path: &str, text: &str) -> Result<File, Vec<Problem>> {
     let mut problems = Vec::new();
     for (name, value) in table.get_ref() {
         if name.get_ref() == CORE && is_core(value.get_ref()) {
-            for core in value.get_ref().as_array().expect("looked at above").iter() {
+            for core in value.get_ref().as_array().expect("checked by is_core").iter() {
                 let mut entries = Vec::new();
-                let table = core.get_ref().as_table().expect("looked at above");
+                let table = core.get_ref().as_table().expect("checked by is_core");
                 places.flatten("", table, &mut entries, &mut problems);
                 file.cores.push(entries);
             }
@@ -153,7 +154,7 @@ impl Places<'_> {
         }
     }
 
-    /// A dotted name starts where its line does.
+    /// Returns the start of a dotted name, which is the start of its line's text.
     fn start_of_name(&self, leaf: usize) -> usize {
         let line = self.text[..leaf].rfind('\n').map_or(0, |at| at + 1);
         let before = &self.text[line..leaf];
@@ -179,13 +180,13 @@ impl Places<'_> {
     }
 }
 
-/// A value as Kafka would write it.
+/// Converts a TOML value to Kafka's text form.
 fn text_of(value: &DeValue<'_>) -> Result<String, String> {
     match value {
         DeValue::String(text) => Ok(text.to_string()),
         DeValue::Integer(number) => i64::from_str_radix(number.as_str(), number.radix())
             .map(|number| number.to_string())
-            .map_err(|_| "is a number beyond 64 bits".to_owned()),
+            .map_err(|_| "does not fit in 64 bits".to_owned()),
         DeValue::Float(number) => Ok(number.as_str().to_owned()),
         DeValue::Boolean(value) => Ok(value.to_string()),
         DeValue::Array(array) => {
@@ -263,7 +264,7 @@ mod tests {
         assert!(is_kafkas("server.properties", "\n").unwrap_err()[0].message.contains("is empty"));
         assert_eq!(is_kafkas("broker.toml", ""), Ok(false));
         let refused = is_kafkas("broker.toml", properties).unwrap_err();
-        assert!(refused[0].message.ends_with("let its name end with .properties"), "{refused:?}");
+        assert!(refused[0].message.ends_with("give it the extension .properties"), "{refused:?}");
         let refused = is_kafkas("broker.conf", "log.dirs='/a'\nb = c").unwrap_err();
         assert!(!refused[0].message.contains("properties"), "{refused:?}");
         let refused = read("broker.toml", b"log.dirs='/\xf6'").unwrap_err();

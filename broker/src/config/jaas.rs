@@ -1,4 +1,4 @@
-//! The form in which Java names a login: `MODULE FLAG option="value" ...;`.
+//! Parses JAAS configuration entries: `MODULE FLAG option="value" ...;`.
 
 mod file;
 mod tokenizer;
@@ -10,37 +10,38 @@ use crate::transport::settings::{Secret, SslSettings};
 pub(crate) use file::JaasFile;
 use tokenizer::{Token, Tokenizer};
 
-/// One login. Any of its options may be a secret.
+/// One JAAS entry. Any of its options may be a secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct JaasEntry {
     /// The module's class, without its package.
     pub(crate) module: String,
-    /// Where it was found, for messages.
+    /// Where the entry came from, for error messages.
     pub(crate) source: String,
     options: BTreeMap<String, Secret>,
 }
 
-/// Java knows them as `LoginModuleControlFlag`.
+/// The values of Java's `LoginModuleControlFlag`.
 const FLAGS: &[&str] = &["required", "requisite", "sufficient", "optional"];
 const SETTING: &str = "`sasl.jaas.config`";
 
 impl JaasEntry {
-    /// From the value of `sasl.jaas.config`. No message holds anything of the text: it is full of passwords.
+    /// Parses the value of `sasl.jaas.config`. Error messages never quote the text, because it contains
+    /// passwords.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut tokens = Tokenizer::new(text, "=;");
         let mut only_entry = || {
-            let class = tokens.next()?.text().ok_or("it does not begin with the name of a login module")?;
+            let class = tokens.next()?.text().ok_or("the entry does not start with a `LoginModule` class")?;
             let entry = Self::read(&class, &mut tokens)?;
-            if tokens.next()? == Token::End { Ok(entry) } else { Err("there is more than one login module") }
+            if tokens.next()? == Token::End { Ok(entry) } else { Err("there is more than one `LoginModule`") }
         };
         only_entry().map_err(|cause| format!("{SETTING}: {cause}"))
     }
 
-    /// What follows the module's class, up to and including the `;`.
+    /// Parses what follows the module's class, up to and including the `;`.
     fn read(class: &str, tokens: &mut Tokenizer<'_>) -> Result<Self, &'static str> {
         let flag = tokens.next()?.text().unwrap_or_default().to_lowercase();
         if !FLAGS.contains(&&*flag) {
-            return Err("the login module is not followed by `required`");
+            return Err("the `LoginModule` class is not followed by a flag such as `required`");
         }
         let mut options = BTreeMap::new();
         loop {
@@ -62,11 +63,12 @@ impl JaasEntry {
         Ok(Self { module, source: SETTING.to_owned(), options })
     }
 
-    /// For HTTPS to an identity provider: the `ssl.` options, and the JVM's trust store if they name none.
+    /// Returns the TLS settings for HTTPS to an identity provider: the `ssl.` options, and the JVM's trust
+    /// store if they specify none.
     pub(crate) fn https_settings(&self, java: &JavaOptions) -> Result<SslSettings, String> {
         let has_trust_store = self.options_of("ssl.truststore.").any(|(name, _)| name != "type");
         let settings = SslSettings::of(|name| match name {
-            // Kafka: Java's HTTPS client checks the host name whatever this option says.
+            // Kafka: Java's HTTPS client verifies the host name regardless of this option.
             "ssl.endpoint.identification.algorithm" => Some("https".to_owned()),
             _ => self
                 .option(name)
@@ -80,7 +82,7 @@ impl JaasEntry {
         self.options.get(name)?.0.as_deref()
     }
 
-    /// All whose names begin so, by the rest of their names.
+    /// Returns the options whose names start with `prefix`, with the prefix removed.
     pub(crate) fn options_of<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a Secret)> {
         self.options.iter().filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value)))
     }
@@ -119,7 +121,7 @@ mod tests {
             ("a=\"//x/*y*/\" b='\"'", "a://x/*y*/ b:\""),
             ("a=\"open\nb=\"2\"", "a:open b:2"),
             (r#"a="\101\60\477\8\a\b\f\v\q""#, "a:A0'78\x07\x08\x0c\x0bq"),
-            // Java refuses these.
+            // Java rejects these unquoted values.
             ("a=/etc/key b=kafka/host@REALM c=1 d=#x", "a:/etc/key b:kafka/host@REALM c:1 d:#x"),
         ] {
             let entry = JaasEntry::parse(&format!("Module required {options}; // the end")).unwrap();

@@ -1,4 +1,5 @@
-//! The Java system properties in `KAFKA_OPTS`, by which Kafka's users name JAAS files and Kerberos settings.
+//! The Java system properties in `KAFKA_OPTS`, which Kafka's users set to specify JAAS files and Kerberos
+//! settings.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,7 +19,7 @@ pub(crate) struct JavaOptions {
     read: ReadFile,
 }
 
-/// Properties that every JVM defines, and the variables that hold the same.
+/// Properties that every JVM defines, and the environment variables with the same values.
 const PREDEFINED: &[(&str, &str)] = &[("user.home", "HOME"), ("user.dir", "PWD"), ("user.name", "USER")];
 
 impl JavaOptions {
@@ -35,8 +36,8 @@ impl JavaOptions {
         Self { properties: properties.collect(), read }
     }
 
-    /// From this process's environment and file system.
-    #[allow(clippy::disallowed_methods, reason = "for commands and the start, before there is a reactor")]
+    /// Reads the options from this process's environment and file system.
+    #[allow(clippy::disallowed_methods, reason = "used by commands and at startup, before there is a reactor")]
     pub(crate) fn of_process() -> Self {
         let environment = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
@@ -47,15 +48,15 @@ impl JavaOptions {
         self.properties.get(name)?.0.as_deref()
     }
 
-    /// The content of a file that `property` names.
+    /// Reads the file at `path`, which `property` specifies.
     pub(super) fn read(&self, property: &str, path: &str) -> Result<Vec<u8>, String> {
         let content = (self.read)(Path::new(path));
         content
             .map_err(|error| format!("cannot read {path}, which `-D{property}` in KAFKA_OPTS names: {error}"))
     }
 
-    /// Replaces each `${property}`. `None` if one is undefined. As in Java, `${{...}}` and an unclosed `${`
-    /// stay.
+    /// Replaces each `${property}`. Returns `None` if one is undefined. As in Java, `${{...}}` and an
+    /// unclosed `${` are left unchanged.
     pub(super) fn expand(&self, text: &str) -> Option<String> {
         let mut expanded = String::new();
         let mut rest = text;

@@ -1,5 +1,6 @@
-//! What Apache Kafka's own configuration file says beyond what there is here. It is passed over and told, in few lines; where
-//! that would give away what the file protects, the start is refused.
+//! Handles the settings in Apache Kafka's own configuration file that Millstream does not support. They are
+//! ignored and summarized in a few log lines. If ignoring one would remove a protection, the broker refuses
+//! to start.
 
 use cluster::setting::Standing;
 
@@ -9,34 +10,34 @@ use super::restrictions::Restrictions;
 use super::secrets;
 use super::values::{Origin, Problem, Values, Wrong, names, nearest};
 
-/// What was found in a file, or in `KAFKA_` variables.
+/// The unsupported settings found in a file or in `KAFKA_` variables.
 #[derive(Default)]
 pub(super) struct Findings {
-    /// The file's path, or what else messages call the source.
+    /// The file's path, or another label for the source in messages.
     path: String,
-    /// Of what has no meaning here: why, and the settings.
+    /// Settings that have no effect, grouped by reason.
     without_effect: Vec<(&'static str, Vec<String>)>,
     not_yet: Vec<String>,
     unknown: Vec<Entry>,
     held: Vec<Held>,
 }
 
-/// Something that must not be passed over.
+/// A setting that must not be ignored. It prevents startup unless the condition is met.
 struct Held {
     unless: Unless,
     problem: Problem,
 }
 
 enum Unless {
-    /// Any layer gives this setting.
+    /// Any layer sets this setting.
     Given(&'static str),
-    /// A later layer gives the same setting.
+    /// A later layer overrides the same setting.
     Overridden(String),
-    /// As `Overridden`, or nothing depends on who a client is.
+    /// Like `Overridden`, or nothing depends on the identity of clients.
     OverriddenOrAnonymous(String),
 }
 
-/// What must not be passed over, the value that asks for nothing, and why.
+/// Settings that must not be ignored, each with the value that disables it and the reason.
 const PROTECTED: &[(&str, &str, &str)] = &[
     ("create.topic.policy.class.name", "", NO_POLICY),
     ("alter.config.policy.class.name", "", NO_POLICY),
@@ -44,12 +45,12 @@ const PROTECTED: &[(&str, &str, &str)] = &[
     (
         "remote.log.storage.system.enable",
         "false",
-        "object stores are not supported yet, and their records would be missing",
+        "tiered storage is not supported yet, so the records in object stores would be missing",
     ),
 ];
-const NO_POLICY: &str = "plug-ins are not supported, and its rules would not be kept";
+const NO_POLICY: &str = "plug-ins are not supported, so this one's rules would not be enforced";
 
-/// Names that were removed from Kafka, and what took their place.
+/// Settings that were removed from Kafka, and their replacements.
 const REPLACED: &[(&str, &str)] = &[
     ("host.name", "listeners"),
     ("port", "listeners"),
@@ -57,11 +58,12 @@ const REPLACED: &[(&str, &str)] = &[
     ("advertised.port", "advertised.listeners"),
 ];
 
-/// Plug-ins that say who a client is, for all listeners or for one. Without them others would come in, or under other names.
+/// Plug-ins that determine a client's identity, for all listeners or for one. Ignoring them would admit other
+/// clients, or admit clients under other names.
 const OF_IDENTITY: &[&str] =
     &["principal.builder.class", "sasl.oauthbearer.jwt.validator.class", "ssl.engine.factory.class"];
 
-/// Kafka's own classes for these, which do what is done here.
+/// Kafka's own classes for these plug-ins, whose behavior is built in.
 const BUILT_IN: &[&str] = &[
     "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
     "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",
@@ -70,18 +72,18 @@ const BUILT_IN: &[&str] = &[
     "",
 ];
 
-const QUOTED: &str = "quotation marks belong to the value in this format: take them away";
+const QUOTED: &str = "quotation marks are part of the value in a properties file: remove them";
 const NO_ZOOKEEPER: &str = "metadata is kept in Kafka's metadata log, not in ZooKeeper";
 
 impl Findings {
-    /// Refuses a file without any setting of a broker.
+    /// Returns an error if the file contains no broker setting at all.
     pub(super) fn wrong_file(entries: &[Entry]) -> Option<Problem> {
         let first = entries.first().filter(|_| !entries.iter().any(|entry| is_known(&entry.name)))?;
-        let message = "nothing in this file is a setting of a broker: is it the right one?".to_owned();
+        let message = "this file contains no broker setting: is it the right one?".to_owned();
         Some(Problem { origin: first.name_at.clone(), message })
     }
 
-    /// Gives all values that there are settings for.
+    /// Stores the supported entries in `values`, and collects the others.
     pub(super) fn of(
         path: String,
         entries: Vec<Entry>,
@@ -127,11 +129,11 @@ impl Findings {
             self.held.push(Held { unless, problem: Problem { origin: entry.name_at.clone(), message } });
         };
         if let Some((_, nothing, why)) = PROTECTED.iter().find(|(setting, ..)| *setting == name) {
-            let message = format!("`{name}`: {why}; to start all the same, say `--set {name}={nothing}`");
+            let message = format!("`{name}`: {why}; to start anyway, pass `--set {name}={nothing}`");
             return hold(Unless::Overridden(name), message);
         }
         if OF_IDENTITY.iter().any(|it| name.ends_with(it)) && !BUILT_IN.contains(&entry.text.trim()) {
-            let message = format!("`{name}`: {NO_POLICY}; to start all the same, take it out");
+            let message = format!("`{name}`: {NO_POLICY}; to start anyway, remove the setting");
             hold(Unless::OverriddenOrAnonymous(name.clone()), message);
         }
         self.not_yet.push(name);
@@ -140,9 +142,9 @@ impl Findings {
     fn unknown(&mut self, entry: Entry) {
         let name = &*entry.name;
         if name == "zookeeper.connect" {
-            let message = "this is the file of a Kafka that keeps its metadata in ZooKeeper, where it cannot be read: migrate that \
-                           Kafka to KRaft first, as its version 3.9 can. For a new, empty cluster put \
-                           `process.roles=broker,controller` in the place of `zookeeper.connect`";
+            let message = "this file is for Kafka in ZooKeeper mode, and Millstream cannot read metadata from \
+                 ZooKeeper: migrate that Kafka to KRaft first, which Kafka 3.9 supports. For a new, \
+                 empty cluster, replace `zookeeper.connect` with `process.roles=broker,controller`";
             let problem = Problem { origin: entry.name_at.clone(), message: message.to_owned() };
             self.held.push(Held { unless: Unless::Given("process.roles"), problem });
         }
@@ -153,7 +155,7 @@ impl Findings {
         }
     }
 
-    /// What still stands against a start once all layers have been read.
+    /// Returns the problems that still prevent startup after all layers have been read.
     pub(super) fn refusals(&self, values: &Values, restrictions: &Restrictions<'_>) -> Vec<Problem> {
         let stands = |held: &&Held| {
             let layer = held.problem.origin.layer();
@@ -172,7 +174,7 @@ impl Findings {
         self.held.iter().filter(stands).map(|held| held.problem.clone()).chain(misspelt).collect()
     }
 
-    /// A line for each reason why something has no effect and needs none.
+    /// Returns one line per reason, listing the settings that have no effect and need none.
     pub(super) fn notes(&self) -> Vec<String> {
         let line = |(why, names): &(&str, Vec<String>)| {
             format!("{}: without effect here, since {why}: {}", self.path, names.join(", "))
@@ -180,23 +182,23 @@ impl Findings {
         self.without_effect.iter().map(line).collect()
     }
 
-    /// What somebody may miss.
+    /// Returns warnings about ignored settings whose effect the operator may miss.
     pub(super) fn warnings(&self) -> Vec<String> {
         let unknown: Vec<String> = self.unknown.iter().map(shown).collect();
         let lines = [
-            ("not supported yet, and passed over", &self.not_yet),
-            ("no settings of a broker, and passed over", &unknown),
+            ("not supported yet, ignored", &self.not_yet),
+            ("unknown settings, ignored", &unknown),
         ];
         let said = lines.into_iter().filter(|(_, names)| !names.is_empty());
         said.map(|(what, names)| format!("{}: {what}: {}", self.path, names.join(", "))).collect()
     }
 }
 
-/// An unknown name with a hint; or only its place, if it may be a line of a secret that was pasted in.
+/// Formats an unknown setting with a hint. Shows only its location if it may be a line of a pasted secret.
 fn shown(entry: &Entry) -> String {
     let name = entry.name.as_str();
     let replaced = REPLACED.iter().find(|(old, _)| *old == name);
-    let hint = replaced.map(|(_, new)| format!("`{new}` took its place"));
+    let hint = replaced.map(|(_, new)| format!("replaced by `{new}`"));
     let near = || nearest(&name.to_lowercase(), names()).map(|near| format!("did you mean `{near}`?"));
     let hint = hint.or_else(near).map(|hint| format!(" ({hint})")).unwrap_or_default();
     let has_value = !entry.text.trim_matches(['=', ' ']).is_empty();
@@ -211,7 +213,7 @@ fn shown(entry: &Entry) -> String {
     }
 }
 
-/// To Kafka's brokers of any time, or to this one.
+/// Whether `name` is a broker setting of Millstream or of any Kafka version.
 fn is_known(name: &str) -> bool {
     names().any(|known| known == name)
         || name.starts_with("zookeeper.")

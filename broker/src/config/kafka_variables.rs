@@ -1,5 +1,5 @@
-//! `KAFKA_` variables, which configure the container image as they do Apache Kafka's: each one is a line of a
-//! properties file. Bitnami's `KAFKA_CFG_` prefix is understood too.
+//! `KAFKA_` variables, which configure the container image as they do Apache Kafka's image. Each is
+//! equivalent to a line of a properties file. Bitnami's `KAFKA_CFG_` prefix is also supported.
 
 use std::path::Path;
 
@@ -30,7 +30,8 @@ const SECRETS: &str = "/etc/kafka/secrets";
 const PREFIX: &str = "KAFKA_";
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
-/// Options of the JVM and its logging. The JAAS file that `KAFKA_OPTS` names is read with the SASL settings.
+/// Variables for the JVM and its logging, which are not broker settings. The JAAS file in `KAFKA_OPTS` is
+/// read with the SASL settings.
 const NO_SETTINGS: &[&str] = &[
     "KAFKA_VERSION",
     "KAFKA_OPTS",
@@ -58,12 +59,13 @@ const CREDENTIALS: &[(&str, &str)] = &[
     ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
 ];
 
-/// Whether this process runs in the container image.
+/// Whether `KAFKA_` variables are read, which is only the case in the container image.
 pub(crate) fn are_read(environment: &[(String, String)]) -> bool {
     environment.iter().any(|(name, text)| name == IN_IMAGE && text.trim().eq_ignore_ascii_case("true"))
 }
 
-/// The warning for variables that are set outside the image. Values may be secrets.
+/// Returns the warning for variables that are set outside the image. It omits the values, which may be
+/// secrets.
 pub(super) fn not_read(environment: &[(String, String)]) -> Option<String> {
     let names: Vec<&str> = settings(environment).into_iter().map(|(name, _)| name.as_str()).collect();
     names.iter().any(|name| name.starts_with(PREFIX)).then(|| {
@@ -72,8 +74,8 @@ pub(super) fn not_read(environment: &[(String, String)]) -> Option<String> {
     })
 }
 
-/// The warning for an image that uses its default data directory although a volume is mounted at another
-/// image's: the data would not outlive the container.
+/// Returns a warning if the image uses its default data directory while a volume is mounted at another
+/// image's default. The data would not outlive the container.
 pub(super) fn unused_volume(elsewhere: &Elsewhere<'_>) -> Option<String> {
     if !are_read(elsewhere.environment) {
         return None;
@@ -84,7 +86,7 @@ pub(super) fn unused_volume(elsewhere: &Elsewhere<'_>) -> Option<String> {
     Some(format!("data is not stored on the volume at {volume}: set KAFKA_LOG_DIRS to a directory on it"))
 }
 
-/// The settings that the variables give; of two for the same setting, the later one wins.
+/// Converts the variables to entries. If two set the same setting, the later one wins.
 pub(super) fn entries(elsewhere: &Elsewhere<'_>, problems: &mut Vec<Problem>) -> Vec<Entry> {
     let (mut entries, mut from_files) = (Vec::new(), Vec::new());
     for (variable, text) in settings(elsewhere.environment) {
@@ -98,14 +100,14 @@ pub(super) fn entries(elsewhere: &Elsewhere<'_>, problems: &mut Vec<Problem>) ->
         } else if let Some(name) = client_auth_setting(variable) {
             entries.extend((!text.is_empty()).then(|| entry(&name, text.clone())));
         } else if variable == "KAFKA_LISTENERS" && text.is_empty() {
-            // Kafka: as if it were not set.
+            // Kafka: an empty value is treated as unset.
         } else if let Some(name) = lookup(STORES) {
             from_files.extend((!text.is_empty()).then(|| entry(name, path)));
         } else if let Some(name) = lookup(CREDENTIALS) {
             match (elsewhere.read)(Path::new(&path)) {
                 Ok(bytes) => from_files.push(entry(name, String::from_utf8_lossy(&bytes).into_owned())),
                 Err(_) if text.is_empty() => {}
-                // Not the name: some put the password itself there.
+                // Do not print the file name, because some users put the password itself in this variable.
                 Err(why) => fail(format!("failed to read the file that it names in {SECRETS}: {why}")),
             }
         } else {
@@ -119,7 +121,7 @@ pub(super) fn entries(elsewhere: &Elsewhere<'_>, problems: &mut Vec<Problem>) ->
     entries
 }
 
-/// Kafka: without `listeners`, the image listens on every address at the advertised ports.
+/// Kafka: without `listeners`, the image listens on all interfaces at the advertised ports.
 pub(super) fn listeners_for(advertised: &[String]) -> String {
     let on_every_address = |text: &String| match (text.split_once("://"), text.rsplit_once(':')) {
         (Some((name, _)), Some((_, port))) => format!("{name}://0.0.0.0:{port}"),
@@ -128,7 +130,7 @@ pub(super) fn listeners_for(advertised: &[String]) -> String {
     advertised.iter().map(on_every_address).collect::<Vec<_>>().join(",")
 }
 
-/// In an order that does not depend on the process's: `KAFKA_CFG_` variables last.
+/// Returns the variables that are settings, in a deterministic order with `KAFKA_CFG_` variables last.
 fn settings(environment: &[(String, String)]) -> Vec<&(String, String)> {
     let is_setting =
         |name: &str| CLUSTER_IDS.contains(&name) || name.starts_with(PREFIX) && !NO_SETTINGS.contains(&name);

@@ -1,4 +1,4 @@
-//! Where settings come from, and which of those places wins.
+//! Collects settings from all sources and applies them in order of precedence.
 
 use std::path::Path;
 
@@ -13,21 +13,21 @@ use super::{
     CommandLine, ConfigError, REPLICAS, Sources, broker_settings, kafka_variables, listeners, secrets,
 };
 
-/// The layers, one after the other.
+/// The result of applying all layers.
 #[derive(Default)]
 pub(super) struct Layers {
     pub(super) values: Values,
-    /// What each `[[core]]` says.
+    /// The values of each `[[core]]` table.
     pub(super) cores: Vec<Values>,
-    /// In Apache Kafka's own file and variables.
+    /// The unsupported settings in Apache Kafka's own file and variables.
     pub(super) kafkas: Vec<Findings>,
     pub(super) problems: Vec<Problem>,
     pub(super) warnings: Vec<String>,
-    /// `MILLSTREAM_` variables of no setting.
+    /// `MILLSTREAM_` variables that match no setting.
     unknown_variables: Vec<Entry>,
 }
 
-/// Settings from one place, not yet interpreted.
+/// The settings from one source, not yet interpreted.
 struct Source {
     kind: Kind,
     entries: Vec<Entry>,
@@ -36,10 +36,10 @@ struct Source {
 enum Kind {
     /// An unknown name is an error.
     Strict,
-    /// Written for Apache Kafka; with what messages call it.
+    /// Written for Apache Kafka. Contains the source's label for messages.
     Kafkas(String),
     Core(usize),
-    /// Named by their variables, which can be resolved only when all listeners are known.
+    /// Entries named after their variables, which can be resolved only once all listeners are known.
     ListenerVariables,
 }
 
@@ -76,7 +76,7 @@ impl Layers {
         Ok(layers)
     }
 
-    /// The weakest first, but for the variables that wait for the listeners.
+    /// Returns the sources from lowest to highest precedence, except that listener variables come last.
     fn collect(&mut self, sources: &Sources<'_>, elsewhere: &Elsewhere<'_>) -> Vec<Source> {
         let strict = |entries| Source { kind: Kind::Strict, entries };
         let command_line = sources.command_line;
@@ -127,20 +127,23 @@ impl Layers {
         std::iter::once(Source { kind: Kind::Strict, entries: file.entries }).chain(cores).collect()
     }
 
-    /// Data could lie where nobody looks for them.
+    /// Warns if Kafka would decode a directory name differently, because its data would then be in a
+    /// directory that Millstream does not use.
     fn warn_of_folders(&mut self, entries: &[Entry], bytes: &[u8]) {
         let folders = ["log.dirs", "log.dir", "metadata.log.dir"];
         for entry in entries.iter().filter(|entry| folders.contains(&&*entry.name)) {
             if let Some(theirs) = file::misread_by_kafka(entry, bytes) {
                 self.warnings.push(format!(
-                    "{}: `{}` is {}, but Apache Kafka reads {theirs}: if it wrote there, name that folder",
+                    "{}: `{}` is {}, but Apache Kafka reads {theirs}: if Kafka stored its data there, \
+                     use that directory",
                     entry.value_at, entry.name, entry.text
                 ));
             }
         }
     }
 
-    /// `KEY=VALUE` arguments. Messages name one by its key, or by its position if it has none.
+    /// Parses `KEY=VALUE` arguments. Messages identify an argument by its key, or by its position if it has
+    /// none.
     fn assignments(&mut self, flag: &str, arguments: &[String], at: fn(String) -> Origin) -> Vec<Entry> {
         let mut entries = Vec::new();
         for (position, argument) in (1..).zip(arguments) {
@@ -188,7 +191,8 @@ impl Layers {
         self.problems.extend(given.err().map(|wrong| problem(entry, wrong)));
     }
 
-    /// A secret inside another setting's value would be shown in errors and in DescribeConfigs.
+    /// Rejects an entry whose value contains another setting's secret, which errors and DescribeConfigs would
+    /// reveal.
     fn hides_no_secret(&mut self, entry: &Entry) -> bool {
         let is_known = values::names().any(|name| entry.name.ends_with(name));
         let found = secrets::found_in(&entry.text).filter(|_| is_known && !secrets::is_secret(&entry.name));
@@ -216,8 +220,8 @@ impl Layers {
         }
         for Entry { name, text, name_at, .. } in &self.unknown_variables {
             self.problems.extend(restrictions.misspelt(&variables::dotted(name), text, name_at));
-            // Not an error: Kubernetes puts variables there that begin with a service's name.
-            self.warnings.push(format!("{name} is not a setting's variable"));
+            // Not an error, because Kubernetes sets variables that start with a service's name.
+            self.warnings.push(format!("{name} does not match any setting and is ignored"));
         }
         if is_complete {
             restrictions.check(&mut self.problems, &mut self.warnings);
@@ -225,7 +229,7 @@ impl Layers {
         }
     }
 
-    /// The image's volume holds data, but a stronger layer names other directories.
+    /// Warns if the image's volume contains data but a later layer specifies other directories.
     fn warn_of_default_directory(&mut self, sources: &Sources<'_>) {
         let defaults = sources.command_line.defaults.iter();
         let Some(dir) = defaults.filter_map(|it| it.strip_prefix("log.dirs=")).next_back().map(Path::new)
@@ -242,13 +246,13 @@ impl Layers {
         }
     }
 
-    /// The controllers are other nodes.
+    /// Whether this node is a broker with external controllers.
     fn is_member(&self) -> bool {
         self.values.given("process.roles").is_some()
             && self.values.list("process.roles").is_some_and(|roles| roles == ["broker"])
     }
 
-    /// The old name of the node's number counts where the new one is not said.
+    /// Sets `node.id` from the older `broker.id`, unless it is set.
     fn number(&mut self) {
         let broker_id = self.values.int("broker.id");
         if broker_id >= 0 {
@@ -256,7 +260,7 @@ impl Layers {
         }
     }
 
-    /// What Kafka demands or sets too high for a cluster of one.
+    /// Applies the standalone defaults for settings that Kafka requires or sets too high for one node.
     fn single_node(&mut self) {
         for (name, text) in broker_settings::SINGLE_NODE {
             self.values.give_unless_given(name, text);
@@ -265,7 +269,7 @@ impl Layers {
             let factor = self.values.int(name);
             if factor > i32::from(REPLICAS) {
                 self.warnings
-                    .push(format!("`{name}` is {factor}, but this node is alone: topics get one replica"));
+                    .push(format!("`{name}` is {factor}, but this is a single node: topics get one replica"));
             }
         }
         self.number_of_old();
@@ -279,7 +283,7 @@ impl Layers {
     }
 }
 
-/// A broker to try things on.
+/// The settings of `--dev`.
 fn dev() -> Vec<Entry> {
     [("log.dir", "millstream-data"), ("listeners", "PLAINTEXT://127.0.0.1:9092"), ("pinning", "off")]
         .map(|(name, text)| Entry::at(Origin::Dev, name, text.to_owned()))
@@ -299,7 +303,7 @@ fn flags(command_line: &CommandLine) -> Vec<Entry> {
     flags.into_iter().filter_map(entry).collect()
 }
 
-/// An unknown name is told where the name is, a bad value where the value is.
+/// Locates an error at the name if the name is unknown, and at the value if the value is invalid.
 fn problem(entry: Entry, wrong: Wrong) -> Problem {
     match wrong {
         Wrong::Name(_) if !secrets::is_name(&entry.name) => {

@@ -1,4 +1,5 @@
-//! `listeners`, the cores' own, `advertised.listeners` and `listener.security.protocol.map`: where clients come in.
+//! Parses and validates `listeners`, per-core listeners, `advertised.listeners` and
+//! `listener.security.protocol.map`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,37 +10,37 @@ use cluster::metadata::SecurityProtocol;
 
 use super::values::{Problem, Values, distance};
 
-/// A listener: where to listen, and what clients are told.
+/// A listener's bind address and advertised address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Listener {
     pub(crate) name: String,
-    /// Empty: every address.
+    /// Empty means all interfaces.
     pub(crate) host: String,
-    /// 0: any that is free.
+    /// 0 means any free port.
     pub(crate) port: u16,
     pub(crate) protocol: SecurityProtocol,
     pub(crate) advertised_host: String,
-    /// 0: the one that is bound.
+    /// 0 means the bound port.
     pub(crate) advertised_port: u16,
-    /// The core whose own it is: it alone accepts there, and serves what comes.
+    /// For a per-core listener, the core that accepts and serves its connections.
     pub(crate) core: Option<usize>,
 }
 
-/// A listener as the configuration names it, whether or not it can be opened.
+/// A listener as it is configured, whether or not it can be opened.
 #[derive(Clone, Debug)]
 pub(super) struct Declared {
     pub(super) name: String,
     pub(super) protocol: SecurityProtocol,
     pub(super) is_controllers: bool,
-    /// Metrics and health.
+    /// Whether this is the HTTP listener for metrics and health.
     pub(super) is_http: bool,
 }
 
-/// The listener whose `ssl.` settings hold for `http_listen`.
+/// The listener name whose `ssl.` settings apply to `http_listen`.
 pub(crate) const HTTP: &str = "HTTP";
 const CONTROLLERS: &str = "controller.listener.names";
 
-/// A core's setting of its own listener.
+/// The per-core setting that defines a core's listener.
 const OF_A_CORE: &str = "listener";
 
 /// `NAME://host:port`.
@@ -50,7 +51,8 @@ struct Endpoint {
     port: u16,
 }
 
-/// The listeners to open, and a line for each that is not. `cores`: what each core says for itself.
+/// Returns the listeners to open, and a warning for each that stays closed. `cores` has the values of the
+/// `[[core]]` tables.
 pub(super) fn read(
     values: &Values,
     cores: &[Values],
@@ -103,7 +105,7 @@ pub(super) fn read(
     if problems.is_empty() { Ok((listeners, unopened)) } else { Err(problems) }
 }
 
-/// All listeners that the configuration names. What is malformed is left to [`read`].
+/// Returns all configured listeners. Malformed ones are reported by [`read`].
 pub(super) fn declared(values: &Values, cores: &[Values]) -> Vec<Declared> {
     let (map, controllers) = (protocols(values).unwrap_or_default(), controller_names(values));
     let mut texts = values.list("listeners").unwrap_or_default();
@@ -124,19 +126,19 @@ pub(super) fn declared(values: &Values, cores: &[Values]) -> Vec<Declared> {
     all
 }
 
-/// The names that a listener's settings may be given under, in lower case.
+/// Returns the listener names that settings may be prefixed with, in lower case.
 pub(super) fn names(values: &Values) -> Vec<String> {
     let mapped = protocols(values).unwrap_or_default().into_keys();
     mapped.chain(controller_names(values)).chain([HTTP.to_owned()]).map(|it| it.to_lowercase()).collect()
 }
 
-/// In upper case, as all names of listeners.
+/// Returns `controller.listener.names` in upper case, like all listener names.
 pub(super) fn controller_names(values: &Values) -> Vec<String> {
     values.list(CONTROLLERS).unwrap_or_default().iter().map(|name| name.to_uppercase()).collect()
 }
 
-/// With a slip in `controller.listener.names`, the controller's plaintext listener would serve clients beside
-/// listeners that authenticate them.
+/// Detects a typo in `controller.listener.names`, with which the controller's plaintext listener would serve
+/// clients next to listeners that authenticate them.
 fn check_controller_port(
     values: &Values,
     endpoints: &[Endpoint],
@@ -164,7 +166,8 @@ fn check_controller_port(
 
 const KEYLESS: &str = "it has no key: set `ssl.keystore.location`";
 
-/// Takes out the listeners with TLS that have no key, if others are left: these are served just as they were described.
+/// Removes and returns the TLS listeners that have no key, provided that other listeners remain. Those are
+/// served as configured.
 fn take_keyless(
     endpoints: &mut Vec<Endpoint>,
     map: &BTreeMap<String, SecurityProtocol>,
@@ -185,7 +188,7 @@ fn has_key(own: &Values) -> bool {
     ["ssl.keystore.location", "ssl.keystore.key"].iter().any(|name| own.given(name).is_some())
 }
 
-/// Each core's own listener, which must be like none of `others`.
+/// Returns the per-core listeners. Their names and ports must differ from those of `others`.
 fn of_cores<'a>(
     cores: &[Values],
     others: impl Iterator<Item = &'a Endpoint>,
@@ -208,8 +211,8 @@ fn of_cores<'a>(
     if problems.is_empty() { Ok(own) } else { Err(problems) }
 }
 
-/// Puts together what is said of one listener. What is wrong is said with the setting to blame, if that is not the one
-/// that the listener stands in.
+/// Builds one listener from its settings. An error names the setting at fault, unless that is the one that
+/// defines the listener.
 fn listener(
     values: &Values,
     endpoint: Endpoint,
@@ -240,7 +243,7 @@ fn listener(
     Ok(Listener { name, host, port, protocol, advertised_host, advertised_port, core })
 }
 
-/// Reads a list of endpoints; none if it is not set.
+/// Parses a list of endpoints. Returns an empty list if the setting is not set.
 fn endpoints(values: &Values, setting: &str) -> Result<Vec<Endpoint>, String> {
     let list = values.list(setting).unwrap_or_default();
     let endpoints = list.iter().map(|text| endpoint(text)).collect::<Result<Vec<_>, _>>()?;
@@ -251,7 +254,7 @@ fn endpoints(values: &Values, setting: &str) -> Result<Vec<Endpoint>, String> {
 fn check_names(endpoints: &[Endpoint]) -> Result<(), String> {
     for (at, endpoint) in endpoints.iter().enumerate() {
         if endpoints[..at].iter().any(|other| other.name == endpoint.name) {
-            return Err(format!("listener {} is there twice", endpoint.name));
+            return Err(format!("listener {} is defined twice", endpoint.name));
         }
     }
     Ok(())
@@ -277,7 +280,7 @@ fn endpoint(text: &str) -> Result<Endpoint, String> {
     Ok(Endpoint { name: name.to_uppercase(), host, port })
 }
 
-// Kafka: one port twice is fine only for one IPv4 and one IPv6 address.
+// Kafka: two listeners may share a port only if one has an IPv4 and the other an IPv6 address.
 fn check_ports(endpoints: &[Endpoint]) -> Result<(), String> {
     for (at, one) in endpoints.iter().enumerate() {
         let is_same_port = |other: &&Endpoint| other.port == one.port && one.port != 0;
@@ -299,7 +302,7 @@ fn check_ports(endpoints: &[Endpoint]) -> Result<(), String> {
 
 pub(super) const PROTOCOLS: &str = "listener.security.protocol.map";
 
-/// Protocols by listener name.
+/// Returns the security protocols by listener name.
 pub(super) fn protocols(values: &Values) -> Result<BTreeMap<String, SecurityProtocol>, String> {
     let mut map = BTreeMap::new();
     for pair in
@@ -310,14 +313,14 @@ pub(super) fn protocols(values: &Values) -> Result<BTreeMap<String, SecurityProt
         let protocol = SecurityProtocol::from_name(protocol.trim())
             .ok_or_else(|| format!("`{protocol}` is not a security protocol"))?;
         if map.insert(name.trim().to_uppercase(), protocol).is_some() {
-            return Err(format!("listener {name} is there twice"));
+            return Err(format!("listener {name} is mapped twice"));
         }
     }
     Ok(map)
 }
 
 impl Listener {
-    /// Where to listen, as far as there are such addresses here.
+    /// Resolves the addresses to bind. Some of them may not exist on this host.
     pub(crate) fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
         addresses(&self.host, self.port)
     }
@@ -328,7 +331,7 @@ fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         return Ok(vec![SocketAddr::from((Ipv6Addr::UNSPECIFIED, port))]);
     }
     let mut found: Vec<SocketAddr> = match (host, port).to_socket_addrs() {
-        // This name needs nobody who knows it.
+        // `localhost` must work without a resolver.
         Err(_) if host.eq_ignore_ascii_case("localhost") => {
             vec![(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()]
         }
@@ -336,10 +339,10 @@ fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     };
     found.sort_unstable();
     found.dedup();
-    if found.is_empty() { Err(io::Error::other("the name has no address")) } else { Ok(found) }
+    if found.is_empty() { Err(io::Error::other("the host name resolves to no address")) } else { Ok(found) }
 }
 
-/// `host:port` where HTTP is served; without a host on every address.
+/// The `host:port` of the HTTP server. An empty host means all interfaces.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HttpListener {
     host: String,
@@ -352,7 +355,7 @@ impl HttpListener {
         Ok(Self { host: endpoint.host, port: endpoint.port })
     }
 
-    /// The first that there is here will do.
+    /// Returns candidate addresses. Binding the first one that exists on this host is enough.
     pub(crate) fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
         let mut found = addresses(&self.host, self.port)?;
         if self.host.is_empty() {
@@ -379,7 +382,7 @@ impl fmt::Display for Listener {
     }
 }
 
-/// `host:port` of the command line as a listener.
+/// Converts a `host:port` from the command line to a listener definition.
 pub(super) fn from_address(address: &str) -> String {
     format!("PLAINTEXT://{address}")
 }
@@ -399,7 +402,7 @@ mod tests {
             Ok((listeners, unopened)) => {
                 let mut lines: Vec<String> = listeners
                     .iter()
-                    .map(|it| format!("{it} told {}:{}", it.advertised_host, it.advertised_port))
+                    .map(|it| format!("{it} advertised {}:{}", it.advertised_host, it.advertised_port))
                     .collect();
                 lines.extend(unopened);
                 lines.join(", ")
@@ -410,33 +413,34 @@ mod tests {
 
     #[test]
     fn listeners_are_read() {
-        assert_eq!(shown(&[]), "PLAINTEXT://:9092 told here:9092");
+        assert_eq!(shown(&[]), "PLAINTEXT://:9092 advertised here:9092");
         assert_eq!(
             shown(&[("listeners", "plaintext://127.0.0.1:0")]),
-            "PLAINTEXT://127.0.0.1:0 told 127.0.0.1:0"
+            "PLAINTEXT://127.0.0.1:0 advertised 127.0.0.1:0"
         );
-        assert_eq!(shown(&[("listeners", "PLAINTEXT://[::1]:9092")]), "PLAINTEXT://[::1]:9092 told ::1:9092");
+        assert_eq!(shown(&[("listeners", "PLAINTEXT://[::1]:9092")]), "PLAINTEXT://[::1]:9092 advertised ::1:9092");
         assert_eq!(
             shown(&[
                 ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
                 ("advertised.listeners", "PLAINTEXT://a.b:1")
             ]),
-            "PLAINTEXT://:9092 told a.b:1, listener CONTROLLER is not opened: it is for controllers, and the controller is \
-             part of this process"
+            "PLAINTEXT://:9092 advertised a.b:1, listener CONTROLLER is not opened: it is for \
+             controllers, and the controller is part of this process"
         );
         assert_eq!(
             shown(&[
                 ("listeners", "PLAINTEXT://:9092,SSL://:9093"),
                 ("advertised.listeners", "PLAINTEXT://a:1,SSL://a:2"),
             ]),
-            "PLAINTEXT://:9092 told a:1, listener SSL is not opened: it has no key: set `ssl.keystore.location`"
+            "PLAINTEXT://:9092 advertised a:1, listener SSL is not opened: it has no key: set \
+             `ssl.keystore.location`"
         );
         assert_eq!(
             shown(&[
                 ("listeners", "IN://10.0.0.1:9092, OUT://[fd00::1]:9092"),
                 ("listener.security.protocol.map", "IN:PLAINTEXT,OUT:plaintext"),
             ]),
-            "IN://10.0.0.1:9092 told 10.0.0.1:9092, OUT://[fd00::1]:9092 told fd00::1:9092"
+            "IN://10.0.0.1:9092 advertised 10.0.0.1:9092, OUT://[fd00::1]:9092 advertised fd00::1:9092"
         );
     }
 
@@ -454,7 +458,7 @@ mod tests {
         assert_eq!(
             found(":80").unwrap().1[1],
             SocketAddr::from(([0, 0, 0, 0], 80)),
-            "where there is no IPv6"
+            "the fallback for hosts without IPv6"
         );
         assert!(found("localhost:80").unwrap().1.iter().all(|it| it.ip().is_loopback()));
         assert_eq!(found("80"), Err("`80` is not host:port".to_owned()));
@@ -471,7 +475,7 @@ mod tests {
             &at("PLAINTEXT://::1:9092"),
             "--set listeners: `PLAINTEXT://::1:9092`: put the IPv6 address in [brackets]",
         );
-        check(&at("PLAINTEXT://:1,PLAINTEXT://:2"), "--set listeners: listener PLAINTEXT is there twice");
+        check(&at("PLAINTEXT://:1,PLAINTEXT://:2"), "--set listeners: listener PLAINTEXT is defined twice");
         check(
             &at("PLAINTEXT://:1,SSL://:1"),
             "--set listeners: listeners PLAINTEXT and SSL have the same port 1",

@@ -1,4 +1,4 @@
-//! `process.roles=broker`: a member of a cluster whose controllers are other nodes.
+//! The settings for `process.roles=broker`: a broker in a cluster with external controllers.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use cluster::metadata::SecurityProtocol;
 use super::listeners::{PROTOCOLS, protocols};
 use super::values::{Problem, Values};
 
-/// Where a node listens.
+/// The address of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Address {
     pub(crate) host: String,
@@ -23,14 +23,14 @@ impl fmt::Display for Address {
     }
 }
 
-/// The cluster that this broker joins.
+/// The settings for joining a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Membership {
-    /// Where its controllers are found at first.
+    /// The bootstrap addresses of the controllers.
     pub(crate) controllers: Vec<Address>,
-    /// By which brokers reach each other.
+    /// The name of the listener that brokers use to connect to each other.
     pub(crate) inter_broker_listener: String,
-    /// By which controllers are reached, and how.
+    /// The name and security protocol of the controller listener.
     pub(crate) controller_listener: (String, SecurityProtocol),
     pub(crate) heartbeat_interval_ms: u64,
     pub(crate) session_timeout_ms: u64,
@@ -42,9 +42,9 @@ pub(crate) struct Membership {
 const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 const VOTERS: &str = "controller.quorum.voters";
 
-/// None: this process is its own controller.
+/// Returns `None` for a standalone node, which is its own controller.
 pub(super) fn read(values: &Values, listeners: &[super::Listener]) -> Result<Option<Membership>, Problem> {
-    // Without listeners something is wrong that was told already.
+    // If there are no listeners, that error has already been reported.
     if values.list("process.roles").unwrap_or_default() != ["broker"] || listeners.is_empty() {
         return Ok(None);
     }
@@ -56,8 +56,8 @@ pub(super) fn read(values: &Values, listeners: &[super::Listener]) -> Result<Opt
         controllers.push(address);
     }
     if controllers.is_empty() {
-        let message = "a process that is a broker alone needs the addresses of its controllers: set \
-                       `controller.quorum.bootstrap.servers` to host:port";
+        let message = "a broker-only node needs the addresses of its controllers: set \
+             `controller.quorum.bootstrap.servers` to host:port";
         return Err(values.problem("process.roles", message));
     }
     Ok(Some(Membership {
@@ -75,7 +75,7 @@ pub(super) fn read(values: &Values, listeners: &[super::Listener]) -> Result<Opt
     }))
 }
 
-/// The controllers as they are written, each with the setting that names it.
+/// Returns the configured controller addresses, each with the setting that it came from.
 fn named(values: &Values) -> Vec<(&'static str, String)> {
     let servers = values.list(BOOTSTRAP).unwrap_or_default();
     if !servers.is_empty() {
@@ -93,7 +93,8 @@ fn address(text: &str) -> Option<Address> {
     (!host.is_empty()).then(|| Address { host: host.to_owned(), port })
 }
 
-/// Kafka: the first one named, with its own name for a protocol where the map does not say.
+/// Kafka: the first name in `controller.listener.names` is used, with PLAINTEXT if the protocol map has no
+/// entry for it.
 fn controller_listener(values: &Values) -> Result<(String, SecurityProtocol), Problem> {
     const NAMES: &str = "controller.listener.names";
     let name = values.list(NAMES).unwrap_or_default().into_iter().next().unwrap_or_default().to_uppercase();
@@ -102,7 +103,7 @@ fn controller_listener(values: &Values) -> Result<(String, SecurityProtocol), Pr
     Ok((name, protocol))
 }
 
-/// Kafka: by name, or the first one with the protocol that is said.
+/// Kafka: the listener is selected by name, or else by the inter-broker security protocol.
 fn inter_broker_listener(values: &Values, listeners: &[super::Listener]) -> Result<String, Problem> {
     const NAME: &str = "inter.broker.listener.name";
     const PROTOCOL: &str = "security.inter.broker.protocol";
@@ -115,7 +116,7 @@ fn inter_broker_listener(values: &Values, listeners: &[super::Listener]) -> Resu
     };
     let missing = || {
         let name = name.clone().unwrap_or_else(|| "PLAINTEXT".to_owned());
-        values.problem(NAME, format!("brokers reach each other by the listener {name}, which is not there"))
+        values.problem(NAME, format!("the inter-broker listener {name} is not defined in `listeners`"))
     };
     let listener = found.ok_or_else(missing)?;
     let wanted = values.text(PROTOCOL).and_then(|name| SecurityProtocol::from_name(&name));

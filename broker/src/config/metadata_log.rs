@@ -1,14 +1,14 @@
-//! How long the metadata log gets before a snapshot stands for its head, and how much of both is kept.
+//! The segment, snapshot and retention settings of the metadata log.
 
 use super::values::Values;
 
-/// Kafka's settings of that name.
+/// Kafka's `metadata.log.*` and `metadata.max.retention.*` settings.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MetadataLog {
     pub(crate) segment_bytes: u32,
     pub(crate) segment_ms: i64,
     pub(crate) bytes_between_snapshots: u64,
-    /// None: time alone is no reason.
+    /// `None` disables time-based snapshots.
     pub(crate) snapshot_interval_ms: Option<u64>,
     pub(crate) retention_bytes: Option<u64>,
     pub(crate) retention_ms: Option<i64>,
@@ -23,7 +23,7 @@ pub(super) fn settings(values: &Values) -> MetadataLog {
         bytes_between_snapshots: values.size("metadata.log.max.record.bytes.between.snapshots") as u64,
         snapshot_interval_ms: Some(values.size("metadata.log.max.snapshot.interval.ms") as u64)
             .filter(|interval_ms| *interval_ms > 0),
-        // Kafka: below 0 nothing is ever too much.
+        // Kafka: a negative value means no limit.
         retention_bytes: u64::try_from(values.long("metadata.max.retention.bytes")).ok(),
         retention_ms: Some(values.long("metadata.max.retention.ms"))
             .filter(|retention_ms| *retention_ms >= 0),

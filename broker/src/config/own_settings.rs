@@ -1,4 +1,5 @@
-//! Settings that Kafka's own tables do not have: most of them Kafka has no name for, and some it leaves to its plug-ins.
+//! Settings that are not in Kafka's broker table. Most are specific to Millstream, and some belong to Kafka's
+//! plug-ins.
 
 use cluster::setting::Default::{Null, Text};
 use cluster::setting::Importance::{High, Low, Medium};
@@ -7,68 +8,84 @@ use cluster::setting::Standing::Honoured;
 use cluster::setting::Valid::{Any, AtLeast, Between, OneOf};
 use cluster::setting::{Default, Importance, Kind, Setting, Standing, Valid};
 
-/// A row of the table.
+/// One Millstream setting.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OwnSetting {
     pub(crate) setting: Setting,
-    /// May be given for one core, in its `[[core]]` table; above it, it is for all cores.
+    /// Whether the setting may appear in a `[[core]]` table. At the top level it applies to all cores.
     pub(crate) per_core: bool,
-    /// Makes sense for one core only.
+    /// Whether the setting may appear only in a `[[core]]` table.
     pub(crate) only_per_core: bool,
 }
 
 #[rustfmt::skip]
 pub(crate) const OWN_SETTINGS: &[OwnSetting] = &[
     node("cluster_id", String, Null, Any, Medium, Honoured,
-        "Id of the cluster; made up when the first data directory is created, if not given."),
+        "Cluster ID; if not set, it is generated when the first data directory is created."),
     node("reactor", String, Text("auto"), OneOf(&["auto", "ring", "portable"]), High, Honoured,
-        "What runs the cores: `ring` is io_uring, `portable` is epoll and slower, `auto` takes io_uring where it works."),
+        "I/O backend of the cores: `ring` is io_uring, `portable` is epoll and slower, `auto` uses \
+         io_uring where it is available."),
     node("pinning", String, Text("auto"), OneOf(&["auto", "on", "off"]), High, Honoured,
-        "Whether each core's thread stays on one CPU; `auto` does so if this process has its CPUs to itself."),
+        "Whether each core's thread is pinned to one CPU; `auto` pins if this process has exclusive use \
+         of its CPUs."),
     node("cores", String, Text("auto"), Any, High, Honoured,
-        "How many cores to use, if there is no `[[core]]` table; `auto` takes all that this process may use."),
+        "Number of cores if there is no `[[core]]` table; `auto` uses all CPUs available to this process."),
     node("core_nodes", Boolean, Text("false"), Any, Medium, Honoured,
-        "Whether clients that come by a core's own `listener` are told of each core as a node of the cluster, so that they send each request to the core of its partition. Every core then needs a listener."),
+        "Whether each core is advertised as a cluster node to clients that connect to a per-core \
+         `listener`, so that they send each request to the core that owns its partition. Every core then \
+         needs a listener."),
     node("durability", String, Text("synced"), OneOf(&["synced", "written"]), High, Honoured,
-        "When a record counts as written: `synced` once it is on stable storage, `written` once the device has it, which a power cut may undo."),
+        "When a record counts as written: `synced` once it is on stable storage, `written` once the \
+         device has accepted it, which a power loss may undo."),
     node("reserve_bytes", Long, Text("268435456"), AtLeast(0), Medium, Honoured,
-        "Room kept free on each data directory's disk; below it nothing more is accepted, and reading and deleting go on."),
+        "Free space to keep on each data directory's disk; below it, writes are rejected while reads and \
+         deletions continue."),
     node("shutdown_timeout_ms", Long, Text("30000"), AtLeast(1), Medium, Honoured,
-        "How long a stop may take before what is left is given up."),
+        "How long a shutdown may take before the remaining work is abandoned."),
     node("http_listen", String, Null, Any, Medium, Honoured,
-        "Address for metrics and health over HTTP, as host:port; none, if not given."),
+        "Address of the HTTP metrics and health endpoints, as host:port; disabled if not set."),
     node("super.users", String, Text(""), Any, High, Honoured,
-        "Who may do everything, whatever ACLs say, as `User:alice;User:bob`. Kafka's authorizer has this setting, too."),
+        "Principals that may do everything regardless of ACLs, as `User:alice;User:bob`. Kafka's \
+         authorizer has the same setting."),
     node("allow.everyone.if.no.acl.found", Boolean, Text("false"), Any, High, Honoured,
-        "Whether everybody may do everything with a resource that no ACL is about. Kafka's authorizer has this setting, too."),
+        "Whether all operations are allowed on a resource that has no ACL. Kafka's authorizer has the \
+         same setting."),
     node("audit_log", String, Text("denied"), OneOf(&["off", "denied", "all"]), Medium, Honoured,
-        "What of the authorizer's decisions is logged."),
+        "Which authorization decisions are logged."),
     node("http_tls", Boolean, Text("false"), Any, Medium, Honoured,
-        "Whether HTTP is encrypted, with the keys of a listener named HTTP: `listener.name.http.ssl.keystore.location`, or the general `ssl.keystore.location`."),
+        "Whether HTTP uses TLS, with the keys of a listener named HTTP: \
+         `listener.name.http.ssl.keystore.location`, or the general `ssl.keystore.location`."),
     node("http_login", Boolean, Text("false"), Any, Medium, Honoured,
-        "Whether only users with a password, who may describe the cluster, get the metrics; health is for everybody."),
+        "Whether metrics require password authentication as a user who may describe the cluster; the \
+         health endpoints stay open."),
     core("tail_cache_bytes", Long, Text("33554432"), AtLeast(1 << 20), High, Honoured,
-        "Memory of a core for the newest records of its logs, from which readers at the end are served."),
+        "Memory per core for caching the newest records, from which consumers at the end of a log are served."),
     core("commit_log_bytes", Long, Text("134217728"), AtLeast(0), High, Honoured,
-        "Size to which a core's commit log may grow in each data directory; 0 for none. A larger one fsyncs segments less often, and takes longer to read after a crash."),
+        "Maximum size of a core's commit log (its write-ahead log) in each data directory; 0 disables \
+         it. A larger one fsyncs segments less often, and takes longer to read after a crash."),
     core("unwritten_bytes", Long, Text("25165824"), AtLeast(0), Medium, Honoured,
-        "Memory of a core for acknowledged records that are in its commit log and not yet in their segments. With many partitions, more of it makes segment writes fewer and larger."),
+        "Memory per core for acknowledged records that are in the commit log but not yet in their \
+         segments. With many partitions, a larger value makes segment writes fewer and larger."),
     core("segment_write_bytes", Long, Text("1048576"), Between(0, 2 << 20), Medium, Honoured,
-        "How much a partition gathers before it is written to its segment. With 0, records are in their segment and fsynced before they are acknowledged, so Apache Kafka can start after a crash without `millstream recover`; with many partitions that is much slower."),
+        "How much a partition buffers before it is written to its segment. With 0, records are in their \
+         segment and fsynced before they are acknowledged, so Apache Kafka can start after a crash \
+         without `millstream recover`; with many partitions that is much slower."),
     core("registered_buffer_bytes", Long, Text("67108864"), AtLeast(1 << 20), Medium, Honoured,
-        "Most memory of a core that is registered with the kernel for direct reads and writes."),
+        "Maximum memory per core that is registered with the kernel for direct I/O."),
     core("append_shares", Int, Text("1000"), AtLeast(1), Low, Honoured,
-        "How much of a busy core goes to appends and to whatever a client waits for, relative to the other shares."),
+        "Relative share of a busy core for appends and other work that clients wait for."),
     core("read_shares", Int, Text("400"), AtLeast(1), Low, Honoured,
-        "How much of a busy core goes to reading old records from disk, relative to the other shares."),
+        "Relative share of a busy core for reading old records from disk."),
     core("background_shares", Int, Text("50"), AtLeast(1), Low, Honoured,
-        "How much of a busy core goes to recovery, retention and other chores, relative to the other shares."),
+        "Relative share of a busy core for recovery, retention and other maintenance."),
     core("spin_us", Int, Text("0"), AtLeast(0), Medium, Honoured,
-        "How long a core that has nothing to do goes on looking before it sleeps. It is then woken by nobody, which saves tens of microseconds, and keeps its CPU busy: for CPUs that nothing else needs."),
+        "How long an idle core busy-polls before it sleeps. Polling avoids a wakeup, which saves tens of \
+         microseconds, but keeps the CPU busy; use it only on dedicated CPUs."),
     only_core("cpu", Int, Null, AtLeast(0), Medium, Honoured,
-        "CPU of this core, if threads are pinned."),
+        "The CPU that this core is pinned to, if pinning is enabled."),
     only_core("listener", String, Null, Any, Medium, Honoured,
-        "A listener of this core alone, as NAME://host:port: what connects there is served on this core. Its name needs a protocol, and it may be advertised, as any other."),
+        "A listener for this core only, as NAME://host:port; its connections are served on this core. \
+         Like any listener, it needs a security protocol and may be advertised."),
 ];
 
 pub(crate) fn find(name: &str) -> Option<&'static OwnSetting> {

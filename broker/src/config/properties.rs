@@ -1,20 +1,20 @@
-//! Java's properties format, in which Apache Kafka has its configuration: `key=value`, `key: value` or `key value`,
-//! comments after `#` or `!`, lines that go on after a backslash, and escapes.
+//! Parses Java's properties format, which Apache Kafka uses: `key=value`, `key: value` or `key value`,
+//! comments after `#` or `!`, line continuation with a backslash, and escapes.
 
 use std::collections::HashSet;
 
 use super::file::Entry;
 use super::values::{Origin, Problem};
 
-/// Java's, without the ends of lines.
+/// The whitespace characters of the format, excluding line endings.
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 
 pub(super) const BAD_ESCAPE: &str = "`\\u` must be followed by four hexadecimal digits";
 
-/// A character and its line and column.
+/// A character with its line and column.
 type Placed = (char, usize, usize);
 
-/// Reads a file, in its order. Of a key that is there twice the last counts, as for Java.
+/// Returns the entries in file order. As in Java, the last of duplicate keys wins.
 pub(super) fn read(path: &str, text: &str) -> Result<Vec<Entry>, Vec<Problem>> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut lines = (1..).zip(text.split('\n'));
@@ -44,8 +44,8 @@ pub(super) fn read(path: &str, text: &str) -> Result<Vec<Entry>, Vec<Problem>> {
     Ok(entries)
 }
 
-/// Reads a value on its own, with escapes and continued lines. Other line breaks stay in it. None if it has
-/// a [`BAD_ESCAPE`].
+/// Parses a single value, with escapes and continued lines. Other line breaks are kept. Returns `None` if it
+/// has a [`BAD_ESCAPE`].
 pub(super) fn value(text: &str) -> Option<String> {
     let mut chars = Vec::new();
     for line in text.lines() {
@@ -59,7 +59,7 @@ pub(super) fn value(text: &str) -> Option<String> {
     unescaped(&chars).ok()
 }
 
-/// Whether a text that is no TOML is of this kind: nothing in it is quoted, a list or a table.
+/// Whether text that is not valid TOML looks like a properties file: it has no quotes, lists or tables.
 pub(super) fn is_likely(text: &str) -> bool {
     let is_tomls = |text: &str| text.starts_with(['"', '\'', '[', '{']);
     read("", text).is_ok_and(|entries| {
@@ -67,13 +67,13 @@ pub(super) fn is_likely(text: &str) -> bool {
     })
 }
 
-/// A line without what it begins with in blanks.
+/// Returns the characters of a line without its leading whitespace.
 fn content(number: usize, line: &str) -> Vec<Placed> {
     let chars = line.chars().zip(1..).map(|(char, column)| (char, number, column));
     chars.skip_while(|(char, ..)| BLANKS.contains(char)).collect()
 }
 
-/// A backslash at the end, unless it is itself escaped.
+/// Whether the line ends with an unescaped backslash.
 fn goes_on(chars: &[Placed]) -> bool {
     chars.iter().rev().take_while(|(char, ..)| *char == '\\').count() % 2 == 1
 }
@@ -86,7 +86,7 @@ fn entry(path: &str, chars: &[Placed]) -> Result<Entry, Problem> {
         name_end += if chars[name_end].0 == '\\' { 2 } else { 1 };
     }
     let name_end = name_end.min(chars.len());
-    let after_blanks = |from: usize| (from..).find(|at| !is_blank(*at)).expect("nothing follows the end");
+    let after_blanks = |from: usize| (from..).find(|at| !is_blank(*at)).expect("the position after the end is not blank");
     let mut value = after_blanks(name_end);
     if is_sign(value) {
         value = after_blanks(value + 1);
@@ -109,9 +109,9 @@ fn entry(path: &str, chars: &[Placed]) -> Result<Entry, Problem> {
     })
 }
 
-/// The error is where a `\u` stands that says no character.
+/// Resolves escapes. The error is the index of an invalid `\u` escape.
 fn unescaped(chars: &[Placed]) -> Result<String, usize> {
-    // Java's characters are halves of some that lie beyond.
+    // Collect UTF-16 units, because two `\u` escapes may form a surrogate pair.
     let mut units: Vec<u16> = Vec::with_capacity(chars.len());
     let mut at = 0;
     while let Some((char, ..)) = chars.get(at) {
@@ -155,7 +155,7 @@ mod tests {
         }
     }
 
-    /// The examples of Java's own documentation, and what it says of lines.
+    /// Uses the examples and the line rules from Java's documentation.
     #[test]
     fn properties_are_read_as_java_reads_them() {
         let check = |text: &str, expected: &str| assert_eq!(shown(text), expected, "{text:?}");

@@ -1,7 +1,8 @@
-//! `config.providers`: values that stand elsewhere, so that secrets need not be in the file: `${file:/etc/secrets:password}` is
-//! `password` of a properties file, `${dir:/run/secrets:password}` all of a file, `${env:PASSWORD}` a variable.
+//! `config.providers`: resolves references to external values, which keeps secrets out of the file.
+//! `${file:/etc/secrets:password}` is the key `password` in a properties file, `${dir:/run/secrets:password}`
+//! is the content of a file, and `${env:PASSWORD}` is an environment variable.
 //!
-//! Any layer of the static configuration may refer to them, but never a value that comes over the network.
+//! Any layer of the static configuration may use references, but a value received over the network never may.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,13 +15,13 @@ use super::values::{Origin, Problem, Values};
 use super::variables::spelled;
 use super::{client_properties, secrets};
 
-/// Reads a file; why not, if it cannot.
+/// Reads a file, or returns the reason for the failure.
 pub(crate) type ReadFile = fn(&Path) -> Result<Vec<u8>, String>;
 
-/// The absolute path of a file, without symbolic links; none if it does not exist.
+/// Returns a file's canonical path, or `None` if it does not exist.
 pub(crate) type ResolvePath = fn(&Path) -> Option<PathBuf>;
 
-/// Where providers look.
+/// Access to the environment and the files that providers read.
 pub(super) struct Elsewhere<'a> {
     pub(super) environment: &'a [(String, String)],
     pub(super) read: ReadFile,
@@ -30,9 +31,9 @@ pub(super) struct Elsewhere<'a> {
 #[derive(Clone, Debug)]
 struct Provider {
     kind: Kind,
-    /// None: all.
+    /// `None` allows all paths.
     allowed_paths: Option<Vec<PathBuf>>,
-    /// None: all.
+    /// `None` allows all variables.
     allowed_variables: Option<JavaRegex>,
 }
 
@@ -45,25 +46,25 @@ enum Kind {
 
 const PROVIDERS: &str = "config.providers";
 
-/// Kafka's own; others would be plug-ins.
+/// Kafka's built-in providers. Any other class would be a plug-in.
 const CLASSES: &[(&str, Kind)] = &[
     ("EnvVarConfigProvider", Kind::Environment),
     ("FileConfigProvider", Kind::File),
     ("DirectoryConfigProvider", Kind::Directory),
 ];
 
-/// The providers that the configuration declares, and where it used them.
+/// The declared providers, and the values in which references were found.
 #[derive(Default)]
 pub(super) struct Providers {
     by_name: BTreeMap<String, Provider>,
-    /// Values with something from a provider in them, which may be a secret.
+    /// The origins of values that contain text from a provider, which may be a secret.
     provided: Vec<Origin>,
-    /// Values with a `${...}` that no provider resolves.
+    /// The origins of values with a `${...}` that no provider resolves.
     unresolved: Vec<Origin>,
 }
 
 impl Providers {
-    /// Takes what configures providers out of the sources, of which later ones win.
+    /// Extracts the provider settings from `sources`. Later sources take precedence.
     pub(super) fn take(
         sources: &mut [&mut Vec<Entry>],
         problems: &mut Vec<Problem>,
@@ -84,12 +85,12 @@ impl Providers {
             }
         }
         let unused =
-            |entry: &Entry| format!("{}: ignored, no provider in `{PROVIDERS}` has it", entry.name_at);
+            |entry: &Entry| format!("{}: ignored, because it belongs to no provider in `{PROVIDERS}`", entry.name_at);
         warnings.extend(own.iter().map(unused));
         providers
     }
 
-    /// Replaces the references in a value. What they stand for is not searched for more.
+    /// Replaces the references in a value. The substituted text is not searched for further references.
     pub(super) fn fill_in(&mut self, entry: &mut Entry, elsewhere: &Elsewhere<'_>) -> Result<(), Problem> {
         let (mut filled, mut literal) = (String::new(), String::new());
         let mut rest = entry.text.as_str();
@@ -104,7 +105,7 @@ impl Providers {
                     filled.extend([before, &value]);
                     self.provided.push(entry.value_at.clone());
                 }
-                // Kafka: what nobody provides stays as it is.
+                // Kafka: a reference to an unknown provider is left unchanged.
                 None => {
                     filled.extend([before, "${", inner, "}"]);
                     literal.extend(["${", inner, "}"]);
@@ -119,7 +120,8 @@ impl Providers {
         Ok(())
     }
 
-    /// Secrets whose value would be the text of a reference, which anybody can guess.
+    /// Returns an error for each secret that contains an unresolved reference, because that text is easy to
+    /// guess.
     pub(super) fn unresolved_secrets(&self, values: &Values) -> Vec<Problem> {
         let all = values.iter().chain(values.scoped().into_iter().map(|it| (it.name, it.given)));
         all.filter(|(name, given)| {
@@ -135,7 +137,7 @@ impl Providers {
         .collect()
     }
 
-    /// Takes a value that a provider returned out of the message that rejects it.
+    /// Removes a provider's value from the error message that rejects it.
     pub(super) fn hide_value(&self, problem: &mut Problem) {
         if self.provided.contains(&problem.origin)
             && let Some((_, rest)) = problem.message.rsplit_once(" for configuration ")
@@ -145,9 +147,9 @@ impl Providers {
     }
 }
 
-/// Takes its settings out of `said`. `named_at`: where it is declared.
+/// Builds a provider, removing its settings from `entries`. `named_at` is where it is declared.
 fn provider(name: &str, named_at: &Origin, said: &mut Vec<Entry>) -> Result<Provider, Problem> {
-    // Variables know neither letter case nor dashes.
+    // Compare names in variable form, because variables preserve neither letter case nor dashes.
     let mut take = |what: &str| {
         let wanted = spelled(&format!("{PROVIDERS}.{name}.{what}"));
         said.extract_if(.., |entry| spelled(&entry.name) == wanted).last()
@@ -158,7 +160,7 @@ fn provider(name: &str, named_at: &Origin, said: &mut Vec<Entry>) -> Result<Prov
     let simple = class.text.rsplit('.').next().unwrap_or_default().trim();
     let Some((_, kind)) = CLASSES.iter().find(|(known, _)| *known == simple) else {
         let known: Vec<_> = CLASSES.iter().map(|(class, _)| *class).collect();
-        let message = format!("plug-ins are not supported; there are {}", known.join(", "));
+        let message = format!("plug-ins are not supported; the built-in providers are {}", known.join(", "));
         return Err(problem(&class.value_at, message));
     };
     if *kind == Kind::Environment {
@@ -166,7 +168,8 @@ fn provider(name: &str, named_at: &Origin, said: &mut Vec<Entry>) -> Result<Prov
         let allowed_variables = take("param.allowlist.pattern").map(parse).transpose()?;
         return Ok(Provider { kind: *kind, allowed_paths: None, allowed_variables });
     }
-    // Kafka: an empty list allows all. An empty element must not, though every path begins with it.
+    // Kafka: an empty list allows all paths. An empty element must not, although it is a prefix of every
+    // path.
     let allowed = take("param.allowed.paths").filter(|entry| !entry.text.trim().is_empty());
     let paths = allowed.map(|entry| {
         entry.text.split(',').map(str::trim).filter(|path| !path.is_empty()).map(PathBuf::from).collect()
@@ -185,25 +188,26 @@ impl Provider {
                 .map(|(_, value)| value.clone())
                 .ok_or_else(|| "there is no such variable".to_owned());
         }
-        let (path, key) = what.rsplit_once(':').ok_or("it names no file and what is meant in it")?;
+        let (path, key) = what.rsplit_once(':').ok_or("expected a path and a key, separated by a colon")?;
         if self.kind == Kind::Directory {
             if key.contains('/') || key == ".." {
-                return Err("a file's name is meant".to_owned());
+                return Err("the key must be a file name, not a path".to_owned());
             }
             let bytes = self.read(&Path::new(path).join(key), elsewhere)?;
-            return String::from_utf8(bytes).map_err(|_| "the file is not in UTF-8".to_owned());
+            return String::from_utf8(bytes).map_err(|_| "the file is not valid UTF-8".to_owned());
         }
         let bytes = self.read(Path::new(path), elsewhere)?;
         let mut said = client_properties::read(path, &bytes).map_err(|error| error.to_string())?;
         said.remove(key).ok_or_else(|| format!("the file has no `{key}`"))
     }
 
-    /// Paths are compared after resolving them, so that no symbolic link leads out of the allowed ones.
+    /// Reads a file within the allowed paths. Paths are canonicalized first, so that a symbolic link cannot
+    /// escape them.
     fn read(&self, path: &Path, elsewhere: &Elsewhere<'_>) -> Result<Vec<u8>, String> {
         let Some(allowed) = &self.allowed_paths else { return (elsewhere.read)(path) };
         let path = (elsewhere.resolve)(path).ok_or("the file does not exist, or is not accessible")?;
         if !allowed.iter().filter_map(|it| (elsewhere.resolve)(it)).any(|it| path.starts_with(it)) {
-            return Err("it lies outside of the allowed paths".to_owned());
+            return Err("the file is outside the allowed paths".to_owned());
         }
         (elsewhere.read)(&path)
     }
@@ -259,7 +263,7 @@ mod tests {
         assert_eq!(
             load("log.dirs=${env:DIR}").unwrap().log_dirs,
             [PathBuf::from("${env:DIR}")],
-            "nobody provides"
+            "no provider is declared"
         );
     }
 
@@ -288,15 +292,16 @@ mod tests {
             ("log.dirs=${file:/nowhere:x}", "server.properties:6:10: ${file:/nowhere:x}: No such file"),
             (
                 "log.dirs=${dir:/etc:secrets}",
-                "server.properties:6:10: ${dir:/etc:secrets}: it lies outside of the allowed paths",
+                "server.properties:6:10: ${dir:/etc:secrets}: the file is outside the allowed paths",
             ),
             (
                 "log.dirs=${dir:/run/s:link}",
-                "server.properties:6:10: ${dir:/run/s:link}: it lies outside of the allowed paths",
+                "server.properties:6:10: ${dir:/run/s:link}: the file is outside the allowed paths",
             ),
             (
                 "log.dirs=${dir:/run/s/../../etc:secrets}",
-                "server.properties:6:10: ${dir:/run/s/../../etc:secrets}: it lies outside of the allowed paths",
+                "server.properties:6:10: ${dir:/run/s/../../etc:secrets}: the file is outside the \
+                 allowed paths",
             ),
         ] {
             assert_eq!(load(&format!("{HEAD}{text}")).unwrap_err(), why);

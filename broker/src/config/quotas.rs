@@ -1,4 +1,4 @@
-//! `quota.window.*` and `controller.quota.window.*`: over how long it is measured what clients take.
+//! `quota.window.*` and `controller.quota.window.*`: the time windows over which quotas are measured.
 
 use cluster::quota::Window;
 
@@ -7,7 +7,7 @@ use super::values::Values;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Windows {
     pub(crate) clients: Window,
-    /// Of partitions created and deleted.
+    /// The window for the controller mutation quota (partitions created and deleted).
     pub(crate) mutations: Window,
 }
 

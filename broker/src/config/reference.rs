@@ -1,4 +1,4 @@
-//! `docs/configuration.md`, written from the tables.
+//! Generates `docs/configuration.md` from the settings tables.
 
 use std::fmt::Write;
 
@@ -14,9 +14,9 @@ use super::variables::spelled;
 
 const INTRODUCTION: &str = r#"# Configuration
 
-<!-- Written from the tables in broker/src/config by `UPDATE_DOCS=1 cargo test -p broker configuration_reference`. -->
+<!-- Generated from the tables in broker/src/config by `UPDATE_DOCS=1 cargo test -p broker configuration_reference`. -->
 
-One file in [TOML](https://toml.io), with Kafka's names for everything that Kafka has a name for:
+The configuration is one [TOML](https://toml.io) file. Every setting that Kafka also has uses Kafka's name:
 
 ```toml
 node.id = 1
@@ -38,68 +38,69 @@ cpu = 3
 tail_cache_bytes = "512 MiB"
 ```
 
-The configuration of an Apache Kafka, `server.properties`, is taken as it is: see [below](#from-apache-kafka).
+An Apache Kafka `server.properties` file can be used unchanged: see [below](#from-apache-kafka).
 
 - **Layers.** Defaults (and `--default name=value`), then the file, then the environment, then the command line
-  (`--set name=value`); the later one wins.
-- **Environment.** The variable of a setting is its name in capitals, with underscores for dots and dashes, after `MILLSTREAM_`:
+  (`--set name=value`). Later layers take precedence.
+- **Environment.** A setting's variable is `MILLSTREAM_` plus its name in upper case, with underscores for dots and dashes:
   `MILLSTREAM_LOG_SEGMENT_BYTES` is `log.segment.bytes`, and `MILLSTREAM_LISTENER_NAME_SASL_SSL_SCRAM_SHA_512_SASL_JAAS_CONFIG` is
   `listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config`. `MILLSTREAM_CORE_2_CPU` is `cpu` in the third `[[core]]` table.
-  `KAFKA_` variables are read in [the container image](../deploy/README.md#container) only; elsewhere a warning names them.
-- **Units.** A size or a time may be given with its unit, as text: `"64 MiB"`, `"1 GB"`, `"500 ms"`, `"30 s"`, `"15 min"`, `"12 h"`,
-  `"7d"`. Without one it is in the unit that the setting's name says.
+  `KAFKA_` variables are read only in [the container image](../deploy/README.md#container); elsewhere a warning lists them.
+- **Units.** A size or duration may be a string with a unit: `"64 MiB"`, `"1 GB"`, `"500 ms"`, `"30 s"`, `"15 min"`, `"12 h"`,
+  `"7d"`. A plain number is in the unit in the setting's name.
 - **Lists** are written as in Kafka (`"a,b"`) or as a TOML list.
-- **Tables.** `[kafka]` and `[node]` may be used to group settings; they change nothing. In TOML a name cannot be both a value and
-  the beginning of another name, so some names need quotation marks where both are given: {quoted}.
-- **Mistakes.** A name that is not known, a value of the wrong type and one out of its range are errors, told with line and column.
-- **Restrictions.** A setting that keeps somebody out refuses the start where it would not be enforced and a listener would stay
-  open: under a misspelt name, for a listener that does not exist, or `listener.name.NAME.ssl.client.auth=required` on a listener
-  without TLS. Other security settings that no listener can apply earn a warning.
+- **Tables.** `[kafka]` and `[node]` may be used to group settings and have no other effect. In TOML a name cannot be both a key and
+  a prefix of another key, so these names need quotation marks if both are set: {quoted}.
+- **Errors.** An unknown name, a value of the wrong type and a value out of range are errors, reported with line and column.
+- **Restrictions.** The broker refuses to start if a setting that restricts access would not be enforced and a listener would stay
+  open: if its name is misspelled, its listener does not exist, or `listener.name.NAME.ssl.client.auth=required` is set on a listener
+  without TLS. Other security settings that no listener can apply cause a warning.
 - **Secrets** may come from [providers](security.md#secrets-in-files), in any layer. A secret with a `${...}` that no provider
-  resolves refuses the start.
-- **Topics** inherit their settings from the broker's; they can also set them for themselves, as can groups (last sections).
-- **While running.** The settings of topics and groups change at once, by `millstream config set` or any Kafka client, and so do
-  those of the broker that are marked *while running*, for one broker or for all. What is set that way wins over the file. Other
-  settings of the broker are read at its start. A listener's key store, trust store and connection limits change too, under
-  `listener.name.NAME.`; a store that cannot be loaded is refused. A setting that Kafka changes while it runs, that restricts
-  nothing and has no effect here (`num.io.threads`) is validated, stored and described, and the log says that it has no effect.
+  resolves prevents startup.
+- **Topics** and groups inherit their settings from the broker and can override them (see the last two sections).
+- **Dynamic changes.** Topic and group settings can be changed at runtime with `millstream config set` or any Kafka client, as can
+  broker settings marked *while running*, for one broker or for all. Dynamic values take precedence over the file. Other broker
+  settings are read at startup. A listener's key store, trust store and connection limits can also be changed, with the prefix
+  `listener.name.NAME.`; a store that cannot be loaded is rejected. A setting that is dynamic in Kafka, restricts
+  nothing and has no effect here (`num.io.threads`) is validated, stored and described, and the broker logs that it has no effect.
 
-What a setting does here:
+The *Support* column has one of three values:
 
-- *honoured*: what its name says.
-- *accepted*: read, checked and shown, but without effect, for the reason given.
-- *not yet*: known, but not built. The broker refuses to start with anything but the default. A topic may set it, as clients do:
-  that is recorded, and has no effect yet. A group may not.
+- *honoured*: the setting works as described.
+- *accepted*: the setting is parsed, validated and shown, but has no effect, for the reason given.
+- *not yet*: not implemented. The broker refuses to start with any value but the default. On a topic it may be set, as clients do:
+  the value is stored but has no effect yet. On a group it is rejected.
 
 ## From Apache Kafka
 
-`millstream start --config server.properties` runs with the file that Kafka ran with, and `millstream config check` says
-beforehand what would come of it. A file is taken for one of Kafka's if its name ends with `.properties`, or if it is no TOML
-and nothing in it is quoted. This broker's own settings may stand there, too.
+`millstream start --config server.properties` starts with Kafka's own file, and `millstream config check` shows
+the result beforehand. A file is read as Kafka's if its name ends with `.properties`, or if it is not valid TOML
+and contains nothing quoted. It may also contain Millstream's own settings.
 
-- What has no meaning here, is not supported yet, or is no setting of a broker, is passed over and told at the start. A line
-  that does not look like a setting is named by its number, as it may be part of a secret.
-- What protects something is not: with a plug-in as authorizer, a policy, a quota plug-in or tiered storage the broker does not start until that is
-  taken back on the command line. Kafka's own authorizer is built in.
+- Settings that have no effect here, are not supported yet, or are unknown are ignored and logged at startup. A line
+  that does not look like a setting is reported by its number only, because it may be part of a secret.
+- Protective settings are not ignored. With an authorizer, policy or quota plug-in, or with tiered storage, the broker does not start until
+  the setting is overridden on the command line. Kafka's standard authorizer is built in.
 - Listeners with TLS or SASL keep their settings: see [security.md](security.md). One that cannot be served (no key, a JCEKS store, a
-  plug-in that checks passwords) stays closed, or refuses the start if it is the only one or the one between brokers. A plug-in that names principals,
-  checks tokens or makes TLS engines refuses the start.
-- A node that is one of several, or whose metadata is in ZooKeeper, cannot be taken over. Migrate to KRaft first.
-- On a single node every topic gets one replica, whatever the file's replication factors say.
+  plug-in that checks passwords) stays closed. If it is the only listener or the inter-broker listener, the broker refuses to start. A plug-in that builds principals,
+  validates tokens or creates TLS engines also prevents startup.
+- One node of a multi-node cluster, or a node whose metadata is in ZooKeeper, cannot be taken over. Migrate from ZooKeeper to KRaft first.
+- On a single node every topic gets one replica, regardless of the replication factors in the file.
 "#;
 
-/// The whole document.
+/// Returns the complete document.
 pub(super) fn document() -> String {
     let mut out = INTRODUCTION.replace("{quoted}", &quoted().join(", "));
     out.push_str("\n## This broker's own settings\n\n");
-    out.push_str("Those marked *per core* may also stand in a core's `[[core]]` table.\n\n");
+    out.push_str("Settings marked *per core* may also appear in a `[[core]]` table.\n\n");
     table(&mut out, OWN_SETTINGS.iter().map(|own| (&own.setting, own_scope(own))));
     for (area, settings) in AREAS {
         let _ = write!(out, "\n## {area}\n\n");
         let shown = settings.iter().filter(|row| !row.is_internal);
         table(&mut out, shown.map(|row| (&row.setting, scope(row).to_owned())));
     }
-    out.push_str("\n## Topics' own settings\n\nThe last column names the broker's setting that holds where the topic says nothing.\n\n");
+    out.push_str("\n## Topics' own settings\n\nThe last column names the broker setting that applies if the topic \
+         does not override it.\n\n");
     let shown = TOPIC_SETTINGS.iter().filter(|topic| !topic.is_internal);
     table(
         &mut out,
@@ -108,7 +109,8 @@ pub(super) fn document() -> String {
             (&topic.setting, synonyms.join(", "))
         }),
     );
-    out.push_str("\n## Groups' own settings\n\nThe last column names the broker's setting that holds where the group says nothing.\n\n");
+    out.push_str("\n## Groups' own settings\n\nThe last column names the broker setting that applies if the group \
+         does not override it.\n\n");
     table(
         &mut out,
         GROUP_SETTINGS.iter().map(|group| {
@@ -120,11 +122,11 @@ pub(super) fn document() -> String {
 }
 
 fn table<'a>(out: &mut String, rows: impl Iterator<Item = (&'a Setting, String)>) {
-    out.push_str("| Name | Type | Default | Accepts | Here | What | Scope |\n|--|--|--|--|--|--|--|\n");
+    out.push_str("| Name | Type | Default | Valid values | Support | Description | Scope |\n|--|--|--|--|--|--|--|\n");
     for (setting, scope) in rows {
         let default = match (default_of(setting), on_a_single_node(setting.name)) {
             (default, None) => default,
-            (default, Some(here)) => format!("{default}, here `{here}`"),
+            (default, Some(here)) => format!("{default}; `{here}` on a single node"),
         };
         let _ = writeln!(
             out,
@@ -138,7 +140,7 @@ fn table<'a>(out: &mut String, rows: impl Iterator<Item = (&'a Setting, String)>
     }
 }
 
-/// Kafka changes more while it runs.
+/// Returns when a change takes effect. Kafka can change more settings at runtime than Millstream.
 fn scope(row: &BrokerSetting) -> &'static str {
     if live_settings::find(row.setting.name).is_some() { "while running" } else { "at start" }
 }
@@ -155,7 +157,7 @@ fn on_a_single_node(name: &str) -> Option<&'static str> {
     SINGLE_NODE.iter().find(|(one, _)| *one == name).map(|(_, text)| *text)
 }
 
-/// A default as it is written, and as one would say it.
+/// Formats a setting's default, with a human-readable form if it has one.
 fn default_of(setting: &Setting) -> String {
     let Some(text) = setting.default_text() else { return "none".to_owned() };
     let said = match (Unit::of(setting.name), text.parse::<i64>()) {
@@ -192,8 +194,8 @@ fn accepts(setting: &Setting) -> String {
         Valid::GzipLevel => "1 to 9, or -1".to_owned(),
         Valid::OneOf(of) | Valid::OneOfAnyCase(of) => words(of),
         Valid::NonEmptyString => "not empty".to_owned(),
-        Valid::Elements { may_be_empty: true } | Valid::RepeatedElements => "each once".to_owned(),
-        Valid::Elements { may_be_empty: false } => "at least one, each once".to_owned(),
+        Valid::Elements { may_be_empty: true } | Valid::RepeatedElements => "no duplicates".to_owned(),
+        Valid::Elements { may_be_empty: false } => "at least one, no duplicates".to_owned(),
         Valid::ElementsOneOf { of, .. } => format!("any of {}", words(of)),
         Valid::AddressLimits => "`address:limit` pairs".to_owned(),
         Valid::ThrottledReplicas => "`*` or `partition:broker` pairs".to_owned(),
@@ -209,7 +211,7 @@ fn here(standing: Standing) -> String {
     }
 }
 
-/// Names that another name begins with.
+/// Returns the names that are a prefix of another name, and so may need quotes in TOML.
 fn quoted() -> Vec<String> {
     let begins = |short: &BrokerSetting| {
         let prefix = format!("{}.", short.setting.name);
@@ -254,5 +256,5 @@ fn configuration_reference_is_what_the_tables_say() {
     let found = std::fs::read_to_string(&path).unwrap_or_default();
     let first = found.lines().zip(expected.lines()).find(|(found, expected)| found != expected);
     assert!(found == expected, "docs/configuration.md is not current (UPDATE_DOCS=1 writes it): {first:?}");
-    assert_eq!(spelled("log.segment.bytes"), "LOG_SEGMENT_BYTES", "as the introduction says");
+    assert_eq!(spelled("log.segment.bytes"), "LOG_SEGMENT_BYTES", "the example in the introduction must be correct");
 }

@@ -1,4 +1,4 @@
-//! `replica.*`: how this broker keeps copies of what others lead, and how far others may be behind.
+//! The `replica.*` settings: how this broker fetches from leaders, and how far followers may lag.
 
 use std::time::Duration;
 
@@ -9,27 +9,27 @@ pub(crate) struct Replication {
     pub(crate) fetch_backoff: Duration,
     pub(crate) fetch_wait_max: Duration,
     pub(crate) fetch_min_bytes: i32,
-    /// Of one partition.
+    /// The limit per partition.
     pub(crate) fetch_max_bytes: i32,
     pub(crate) fetch_response_max_bytes: i32,
     pub(crate) socket_timeout: Duration,
     pub(crate) lag_max_ms: i64,
-    /// Consumers are sent to a replica in their own rack.
+    /// Whether consumers are directed to a replica in their own rack.
     pub(crate) serves_near: bool,
-    /// What a group has decided waits no longer for its replicas.
+    /// How long a group coordinator write waits for replication.
     pub(crate) commit_timeout: Duration,
-    /// Between two notes of high watermarks.
+    /// The interval between high watermark checkpoints.
     pub(crate) checkpoint_interval: Duration,
 }
 
-/// Kafka's two ways to choose the replica that a consumer reads from.
+/// Kafka's two built-in replica selectors.
 const BY_RACK: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 const BY_LEADER: &str = "org.apache.kafka.common.replica.LeaderSelector";
 
-/// Plug-ins are not for this broker.
+/// Rejects any other replica selector, because plug-ins are not supported.
 pub(super) fn check(values: &Values) -> Option<Problem> {
     let name = values.text("replica.selector.class").filter(|name| !name.is_empty())?;
-    let message = || format!("there is no selector `{name}`: {BY_RACK} and {BY_LEADER}");
+    let message = || format!("the replica selector `{name}` is not supported; use {BY_RACK} or {BY_LEADER}");
     (![BY_RACK, BY_LEADER].contains(&&*name)).then(|| values.problem("replica.selector.class", message()))
 }
 

@@ -1,6 +1,6 @@
-//! Settings that keep somebody out, given where they have no effect: under a misspelt name, for a listener
-//! that does not exist, or for one that cannot apply them. The start is refused if that leaves a listener
-//! more open than the configuration says. Otherwise there is a warning.
+//! Detects restrictive settings that would have no effect: misspelled ones, and those for a listener that
+//! does not exist or cannot apply them. The broker refuses to start if that leaves a listener more open than
+//! configured. Otherwise it logs a warning.
 
 use std::collections::BTreeMap;
 
@@ -12,25 +12,25 @@ use super::java_options::JavaOptions;
 use super::listeners::{self, Declared, HTTP};
 use super::values::{Origin, Problem, Scoped, Values, distance};
 
-/// The listeners that a setting is about.
+/// The listeners that a setting applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Subject {
     All,
     Tls,
-    /// Those that verify the certificates of their peers.
+    /// Listeners that verify the certificates of their peers.
     Verifying,
     Login,
     Mechanism(&'static str),
 }
 
-/// Which values of a setting are stricter than another.
+/// How to decide whether one value of a setting is stricter than another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stricter {
-    /// Any but the default may be.
+    /// Any value other than the default may be stricter.
     Unknown,
     Only(&'static str),
     Lower,
-    /// A list that lacks an element of the other. An empty list allows all.
+    /// A list is stricter if it lacks an element of the other. An empty list allows everything.
     Fewer,
 }
 
@@ -41,7 +41,7 @@ const RECEIVE_SIZE: &str = "sasl.server.max.receive.size";
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 const CHECK_REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
 const TRUST_MANAGER: &str = "ssl.trustmanager.algorithm";
-/// Java's names for the standard validation of certificates.
+/// Java's names for the standard certificate validation.
 const TRUST_MANAGERS: &[&str] = &["PKIX", "SunPKIX", "SunX509", "X509", "X.509", ""];
 
 const RESTRICTING: &[(&str, Subject, Stricter)] = &[
@@ -76,7 +76,7 @@ const RESTRICTING: &[(&str, Subject, Stricter)] = &[
 ];
 
 impl Stricter {
-    /// Whether the value `wanted` of setting `name` keeps out somebody whom `in_force` admits.
+    /// Whether the value `wanted` of setting `name` rejects a client that `in_force` admits.
     fn holds(self, name: &str, wanted: &str, in_force: &str) -> bool {
         if wanted.is_empty() || wanted.eq_ignore_ascii_case(in_force) {
             return false;
@@ -96,12 +96,12 @@ fn contains(list: &str, element: &str) -> bool {
     list.split(',').any(|it| it.trim().eq_ignore_ascii_case(element.trim()))
 }
 
-/// Whether a setting keeps somebody out.
+/// Whether a setting restricts access.
 fn restricts(name: &str) -> bool {
     RESTRICTING.iter().any(|(restricting, ..)| *restricting == name)
 }
 
-/// All that was given, compared with the listeners that it is for.
+/// Checks the configured values against the listeners that they apply to.
 pub(super) struct Restrictions<'a> {
     values: &'a Values,
     listeners: Vec<Declared>,
@@ -112,16 +112,17 @@ impl<'a> Restrictions<'a> {
         Self { values, listeners: listeners::declared(values, cores) }
     }
 
-    /// Whether it matters who a client is.
+    /// Whether the identity of clients matters, because an authorizer or a secured listener is configured.
     pub(super) fn identify_clients(&self) -> bool {
         self.values.text(AUTHORIZER).is_some_and(|class| !class.is_empty())
             || self.listeners.iter().any(|it| it.protocol != SecurityProtocol::Plaintext)
     }
 
-    /// Refuses an unknown name that is a slip away from a restricting setting which is not in force.
+    /// Returns an error for an unknown name that looks like a typo of a restrictive setting which is not in
+    /// force.
     pub(super) fn misspelt(&self, name: &str, text: &str, origin: &Origin) -> Option<Problem> {
         let name = name.to_lowercase().replace('_', ".");
-        // Under other prefixes the same names configure plug-ins' own clients.
+        // Under other prefixes, the same names configure the clients inside plug-ins.
         let is_scoped = name.starts_with("listener");
         let suffixes = name.match_indices('.').filter(|_| is_scoped).map(|(at, _)| &name[at + 1..]);
         let (meant, is_whole) = std::iter::once(name.as_str()).chain(suffixes).find_map(|wrong| {
@@ -141,7 +142,7 @@ impl<'a> Restrictions<'a> {
         Some(Problem { origin: origin.clone(), message })
     }
 
-    /// A client listener that would be restricted if it had this value, and has none of its own.
+    /// Returns a client listener that this value would restrict and that has no value of its own.
     fn listener_without(&self, name: &str, mechanism: Option<&str>, text: &str) -> Option<&Declared> {
         let (_, subject, stricter) = RESTRICTING.iter().find(|(restricting, ..)| *restricting == name)?;
         let subject_listeners = self.listeners.iter().filter(|it| {
@@ -158,7 +159,7 @@ impl<'a> Restrictions<'a> {
         match subject {
             Subject::All => true,
             Subject::Tls => listener.protocol.is_encrypted(),
-            // A member verifies the other nodes, too.
+            // A broker in a cluster also verifies the other nodes.
             Subject::Verifying => {
                 let asks = self.in_force(listener, None, CLIENT_AUTH).is_some_and(|it| it != "none");
                 listener.protocol.is_encrypted() && (asks || self.is_member())
@@ -178,7 +179,7 @@ impl<'a> Restrictions<'a> {
     }
 
     fn in_force(&self, listener: &Declared, mechanism: Option<&str>, name: &str) -> Option<String> {
-        // Kafka: a SASL listener asks for certificates only by a setting of its own.
+        // Kafka: a SASL listener requests client certificates only if the setting has its listener prefix.
         if name == CLIENT_AUTH
             && listener.protocol.wants_login()
             && !self.values.is_given_for(&listener.name, name)
@@ -206,13 +207,14 @@ impl<'a> Restrictions<'a> {
         self.check_controller_protocol(problems, warnings);
     }
 
-    /// Why a listener's setting has no effect, and whether that leaves something open.
+    /// Returns why a listener's setting has no effect, and whether that leaves a listener more open than
+    /// configured.
     fn without_effect(&self, scoped: &Scoped<'_>) -> Option<(String, bool)> {
         let Scoped { listener, mechanism, name, given } = *scoped;
         let upper = listener.to_uppercase();
         let Some(declared) = self.listeners.iter().find(|it| it.name == upper) else {
             let is_open = self.listener_without(name, mechanism, &given.text).is_some();
-            // HTTP is switched off, and its settings with it.
+            // HTTP is disabled, so its settings are irrelevant.
             return (upper != HTTP).then(|| (format!("there is no listener {upper}"), is_open));
         };
         let is_of_login = name.starts_with("sasl.") || name == REAUTH;
@@ -222,10 +224,10 @@ impl<'a> Restrictions<'a> {
             None
         } else if name == RECEIVE_SIZE {
             let is_lower = given.value.as_i64() < Some(self.values.long(name));
-            Some(("one limit holds for all listeners".to_owned(), is_lower))
+            Some(("this limit applies to all listeners and cannot be set for one".to_owned(), is_lower))
         } else if mechanism.is_some() && (!is_of_login || name == MECHANISMS) {
             let is_in_force = self.in_force(declared, None, name) == Some(given.value.to_string());
-            Some(("a SASL mechanism has no such setting".to_owned(), restricts && !is_in_force))
+            Some(("this setting cannot be set per SASL mechanism".to_owned(), restricts && !is_in_force))
         } else if name.starts_with("ssl.") && !declared.protocol.is_encrypted() {
             let why = match declared.is_http {
                 true => "`http_tls` is not set".to_owned(),
@@ -233,7 +235,7 @@ impl<'a> Restrictions<'a> {
             };
             Some((why, name == CLIENT_AUTH && given.text == "required"))
         } else if declared.is_http && !name.starts_with("ssl.") {
-            let why = "HTTP has only `ssl.` settings, and `http_login` for logins".to_owned();
+            let why = "HTTP supports only `ssl.` settings, and `http_login` for authentication".to_owned();
             Some((why, restricts && !is_of_login))
         } else if is_of_login && !declared.protocol.wants_login() {
             Some((format!("listener {upper} does not use SASL"), false))
@@ -242,7 +244,7 @@ impl<'a> Restrictions<'a> {
         }
     }
 
-    /// Another algorithm is a plug-in that decides whom to trust.
+    /// Rejects a non-standard trust manager algorithm, which would be a plug-in with its own trust decisions.
     fn trust_manager(&self) -> Option<Problem> {
         let encrypted = self.listeners.iter().filter(|it| it.protocol.is_encrypted());
         let own = encrypted.map(|it| self.values.narrowed_to(&it.name)).find(|own| {
@@ -253,7 +255,8 @@ impl<'a> Restrictions<'a> {
         Some(own.problem(TRUST_MANAGER, message))
     }
 
-    /// Kafka's users have the JVM reject revoked certificates by a system property.
+    /// Rejects the JVM property with which Kafka's users enable certificate revocation checks, because it is
+    /// not supported.
     pub(super) fn revocation(&self, java: &JavaOptions) -> Option<Problem> {
         java.property(CHECK_REVOCATION).filter(|it| it.eq_ignore_ascii_case("true"))?;
         let Declared { name, .. } = self.listeners.iter().find(|it| self.includes(Subject::Verifying, it))?;
@@ -264,7 +267,7 @@ impl<'a> Restrictions<'a> {
         Some(Problem { origin: Origin::Environment("KAFKA_OPTS".to_owned()), message })
     }
 
-    /// A member reaches its controllers in plaintext if their listener has no protocol.
+    /// A broker connects to its controllers in plaintext if the controller listener has no security protocol.
     fn check_controller_protocol(&self, problems: &mut Vec<Problem>, warnings: &mut Vec<String>) {
         let values = self.values;
         let Some(name) = listeners::controller_names(values).into_iter().next() else { return };
@@ -284,7 +287,7 @@ impl<'a> Restrictions<'a> {
         }
     }
 
-    /// Settings for all listeners, of which none can apply them.
+    /// Checks the settings without a listener prefix that no listener can apply.
     fn check_general(&self, problems: &mut Vec<Problem>, warnings: &mut Vec<String>) {
         let values = self.values;
         let none_is = |subject: Subject| !self.listeners.iter().any(|it| self.includes(subject, it));
@@ -304,12 +307,12 @@ impl<'a> Restrictions<'a> {
                 );
                 problems.push(values.problem(ALLOW_EVERYONE, message));
             } else if values.given("super.users").is_some() {
-                warnings.push(format!("ignored, `{AUTHORIZER}` is not set and all is allowed: super.users"));
+                warnings.push(format!("ignored, `{AUTHORIZER}` is not set and everything is allowed: super.users"));
             }
         }
         let is_plain_http = |it: &Declared| it.is_http && !it.protocol.is_encrypted();
         if values.boolean("http_login") && self.listeners.iter().any(is_plain_http) {
-            warnings.push("`http_login` takes passwords in clear text: set `http_tls=true`".to_owned());
+            warnings.push("`http_login` receives passwords in clear text: set `http_tls=true`".to_owned());
         }
     }
 }

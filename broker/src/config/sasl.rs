@@ -1,4 +1,4 @@
-//! `sasl.` settings of listeners: how clients show who they are, and for how long that holds.
+//! The `sasl.` settings of listeners: how clients authenticate, and how long their sessions last.
 
 mod login_modules;
 
@@ -16,10 +16,10 @@ use crate::transport::settings::{Secret, SslSettings};
 pub(crate) use login_modules::client_entry;
 use login_modules::{LoginModules, required};
 
-/// Names with their passwords.
+/// Passwords by user name.
 pub(crate) type Users = BTreeMap<String, Secret>;
 
-/// A way to log in.
+/// A SASL mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Mechanism {
     Plain,
@@ -43,29 +43,29 @@ impl Mechanism {
     }
 
     fn row(self) -> &'static (Self, &'static str, &'static str) {
-        MECHANISMS.iter().find(|(mechanism, ..)| *mechanism == self).expect("each has a row")
+        MECHANISMS.iter().find(|(mechanism, ..)| *mechanism == self).expect("every mechanism is in MECHANISMS")
     }
 
     pub(crate) fn name(self) -> &'static str {
         self.row().1
     }
 
-    /// The class that Java logs in with.
+    /// Returns the name of the mechanism's JAAS module class.
     fn module(self) -> &'static str {
         self.row().2
     }
 }
 
-/// What one listener asks of its clients.
+/// The SASL settings of one listener.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sasl {
-    /// As clients are told.
+    /// The enabled mechanisms, in the order in which they are advertised.
     pub(crate) mechanisms: Vec<Mechanism>,
-    /// Of PLAIN.
+    /// The users of the PLAIN mechanism.
     pub(crate) users: Users,
     pub(crate) oauthbearer: Option<OauthBearer>,
     pub(crate) gssapi: Option<Arc<Gssapi>>,
-    /// How long a login holds; those without a limit are not here.
+    /// The session lifetime by mechanism. Mechanisms without a limit have no entry.
     max_reauth_ms: BTreeMap<Mechanism, i64>,
 }
 
@@ -79,18 +79,19 @@ impl Sasl {
     }
 }
 
-/// What a client logs in with.
+/// The credentials that a client authenticates with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClientLogin {
     pub(crate) mechanism: Mechanism,
     pub(crate) user: String,
     pub(crate) password: Secret,
-    /// They are those of a delegation token.
+    /// Whether the user and password are those of a delegation token.
     pub(crate) by_token: bool,
 }
 
 impl ClientLogin {
-    /// Of this node at others that it reaches by a listener. `setting`: which one names the mechanism.
+    /// Returns this node's credentials for connecting to other nodes through `listener`. `setting` is the
+    /// setting that selects the mechanism.
     pub(crate) fn of_node(values: &Values, listener: &str, setting: &str) -> Result<Self, String> {
         Self::of_listener(&LoginModules { values, listener, java: &JavaOptions::of_process() }, setting)
     }
@@ -101,13 +102,13 @@ impl ClientLogin {
         Self::with(mechanism, modules.find(mechanism)?)
     }
 
-    /// With a token of an identity provider.
+    /// Returns credentials for an OAuth bearer token.
     pub(crate) fn bearer(token: String) -> Self {
         let password = Secret(Some(token));
         Self { mechanism: Mechanism::OauthBearer, user: String::new(), password, by_token: false }
     }
 
-    /// From the values of `sasl.mechanism` and `sasl.jaas.config`.
+    /// Builds credentials from the values of `sasl.mechanism` and `sasl.jaas.config`.
     pub(crate) fn of(mechanism: &str, jaas: Option<&str>) -> Result<Self, String> {
         let mechanism = Self::supported(mechanism)?;
         Self::with(mechanism, client_entry(mechanism, jaas, &JavaOptions::of_process())?)
@@ -116,7 +117,7 @@ impl ClientLogin {
     fn supported(mechanism: &str) -> Result<Mechanism, String> {
         let known = Mechanism::from_name(mechanism);
         known.filter(|it| !matches!(it, Mechanism::Gssapi | Mechanism::OauthBearer)).ok_or_else(|| {
-            format!("`{mechanism}` is no SASL mechanism that this side logs in by: there are PLAIN and SCRAM")
+            format!("SASL mechanism `{mechanism}` is not supported for outgoing connections; use PLAIN or SCRAM")
         })
     }
 
@@ -134,18 +135,18 @@ impl ClientLogin {
     }
 }
 
-/// Of tokens that the cluster itself gives out.
+/// The settings of delegation tokens, which the cluster itself issues.
 #[derive(Clone, Debug)]
 pub(crate) struct DelegationTokens {
     pub(crate) secret: Secret,
-    /// How long one can live if it is renewed, and how long if it is not.
+    /// A token's lifetime with renewals, and without.
     pub(crate) max_lifetime_ms: i64,
     pub(crate) lifetime_ms: i64,
-    /// How often it is looked whether some have ended.
+    /// How often to check for expired tokens.
     pub(crate) check_interval: Duration,
 }
 
-/// None: there are none.
+/// Returns `None` if delegation tokens are disabled.
 pub(super) fn delegation_tokens(values: &Values) -> Option<DelegationTokens> {
     let secret = values.text("delegation.token.secret.key").filter(|secret| !secret.is_empty())?;
     let check_ms = values.long("delegation.token.expiry.check.interval.ms").unsigned_abs();
@@ -157,33 +158,33 @@ pub(super) fn delegation_tokens(values: &Values) -> Option<DelegationTokens> {
     })
 }
 
-/// How this server shows itself to Kerberos, and what it calls who comes.
+/// The broker's Kerberos identity, and the rules that map client principals to user names.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Gssapi {
     pub(crate) keytab: String,
-    /// Any that the file has a key of, if none.
+    /// If `None`, any principal with a key in the keytab is accepted.
     pub(crate) principal: Option<String>,
-    /// Their realm is that of `principal`, which counts only if Kerberos has no default realm.
+    /// The mapping rules. They use the realm of `principal` only if Kerberos has no default realm.
     pub(crate) names: KerberosNames,
     /// Overrides `default_realm` of krb5.conf.
     pub(crate) default_realm: Option<String>,
 }
 
-/// How tokens of an identity provider are judged.
+/// The settings for validating OAuth bearer tokens.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OauthBearer {
     pub(crate) jwks_url: String,
-    /// For an `https:` URL.
+    /// The TLS settings for an `https:` URL.
     pub(crate) https: SslSettings,
     pub(crate) refresh_ms: u64,
     pub(crate) retry_ms: u64,
     pub(crate) retry_max_ms: u64,
     pub(crate) issuer: String,
-    /// Only if no issuer is set.
+    /// True only if no issuer is configured.
     pub(crate) allows_any_issuer: bool,
-    /// None: for anybody.
+    /// The accepted audiences. If empty, any audience is accepted.
     pub(crate) audience: Vec<String>,
-    /// Which claim names the user.
+    /// The claim that contains the user name.
     pub(crate) user_claim: String,
     pub(crate) clock_skew_ms: i64,
 }
@@ -191,7 +192,7 @@ pub(crate) struct OauthBearer {
 const SERVICE: &str = "sasl.kerberos.service.name";
 const LOCAL_RULES: &str = "sasl.kerberos.principal.to.local.rules";
 const HANDLER: &str = "sasl.server.callback.handler.class";
-/// Kafka's own, which do what is done here.
+/// Kafka's own callback handlers, whose behavior is built in.
 const HANDLERS: &[&str] = &[
     ".OAuthBearerValidatorCallbackHandler",
     ".PlainServerCallbackHandler",
@@ -205,13 +206,13 @@ const ENABLED: &str = "sasl.enabled.mechanisms";
 const JAAS: &str = "sasl.jaas.config";
 const REAUTH: &str = "connections.max.reauth.ms";
 
-/// How long who could not log in waits to hear it.
+/// Returns how long the response to a failed authentication is delayed.
 pub(super) fn failed_delay(values: &Values) -> Duration {
     Duration::from_millis(values.size("connection.failed.authentication.delay.ms") as u64)
 }
 
-/// Of every listener that asks who comes, by its name. One by which nobody could come is left out and told, if there are others
-/// that do not ask: what such a file is for goes on working.
+/// Returns the settings of every SASL listener, by name. If there are listeners without SASL, a misconfigured
+/// one is dropped with a warning, so that the others keep working.
 pub(super) fn read(
     values: &Values,
     java: &JavaOptions,
@@ -244,7 +245,7 @@ pub(super) fn read(
 fn of(own: &Values, modules: &LoginModules<'_>) -> Result<Sasl, (&'static str, String)> {
     let mut sasl = Sasl::default();
     for name in own.list(ENABLED).unwrap_or_default() {
-        let unknown = || (ENABLED, format!("`{name}` is not supported; set `{ENABLED}` to others"));
+        let unknown = || (ENABLED, format!("`{name}` is not supported; choose other mechanisms in `{ENABLED}`"));
         let mechanism = Mechanism::from_name(&name).ok_or_else(unknown)?;
         let values = own.narrowed_to(&name);
         refuse_plug_in(&values)?;
@@ -264,17 +265,17 @@ fn of(own: &Values, modules: &LoginModules<'_>) -> Result<Sasl, (&'static str, S
         sasl.mechanisms.push(mechanism);
     }
     if sasl.mechanisms.is_empty() {
-        return Err((ENABLED, format!("nobody can log in: `{ENABLED}` is empty")));
+        return Err((ENABLED, format!("no client can authenticate, because `{ENABLED}` is empty")));
     }
     Ok(sasl)
 }
 
-/// Whom a plug-in would have kept out, nobody knows here.
+/// Rejects a custom callback handler, because the clients that it would reject are unknown.
 fn refuse_plug_in(values: &Values) -> Result<(), (&'static str, String)> {
     let is_built_in =
         |name: &str| name.starts_with("org.apache.kafka.") && HANDLERS.iter().any(|it| name.ends_with(it));
     match values.text(HANDLER).filter(|name| !name.is_empty() && !is_built_in(name)) {
-        Some(handler) => Err((HANDLER, format!("`{HANDLER}`: there is no {handler}; leave it out"))),
+        Some(handler) => Err((HANDLER, format!("`{HANDLER}`: the plug-in {handler} is not supported; remove the setting"))),
         None => Ok(()),
     }
 }
@@ -293,13 +294,13 @@ impl Gssapi {
             modules.java.read(KRB5_FILE, path).map_err(|cause| (ENABLED, cause))?;
         }
         let default_realm = modules.java.property(KRB5_REALM);
-        // Without a realm, the library adds that of krb5.conf.
+        // If the principal has no realm, the library adds the one from krb5.conf.
         let principal = match default_realm {
             Some(realm) if !principal.contains('@') => format!("{principal}@{realm}"),
             _ => principal.to_owned(),
         };
         let (name, realm) = principal.rsplit_once('@').unwrap_or((&principal, ""));
-        // Kafka: clients ask for a service of this name, and it would have no key.
+        // Kafka: clients request a ticket for this service name, for which the broker would have no key.
         let service = values.text(SERVICE).or_else(|| entry.option("serviceName").map(str::to_owned));
         if let Some(service) = service.filter(|it| name.split('/').next() != Some(it.as_str())) {
             return Err((SERVICE, format!("`{SERVICE}` is {service}, but the key is that of {principal}")));
@@ -320,17 +321,18 @@ impl OauthBearer {
             let missing = || (name, format!("OAUTHBEARER needs `{name}`: {why}"));
             values.text(name).filter(|text| !text.is_empty()).ok_or_else(missing)
         };
-        let jwks_url = needed("sasl.oauthbearer.jwks.endpoint.url", "the keys that sign tokens")?;
+        let jwks_url = needed("sasl.oauthbearer.jwks.endpoint.url", "the URL of the keys that sign tokens")?;
         if !["file:", "http://", "https://"].iter().any(|scheme| jwks_url.starts_with(scheme)) {
             const JWKS: &str = "sasl.oauthbearer.jwks.endpoint.url";
             return Err((JWKS, format!("`{JWKS}` is neither file:, http: nor https:")));
         }
-        let issuer = needed("sasl.oauthbearer.expected.issuer", "whose tokens count");
+        let issuer = needed("sasl.oauthbearer.expected.issuer", "the issuer whose tokens are accepted");
         let allows_any_issuer = issuer.is_err() && values.boolean(ANY_ISSUER);
         let issuer = if allows_any_issuer { String::new() } else { issuer? };
         let audience = values.list(AUDIENCE).unwrap_or_default();
         if audience.is_empty() && !values.boolean(ANY_AUDIENCE) {
-            let why = "for whom tokens are made; or nobody else can use the same identity provider";
+            let why = "the audience that tokens must be issued for; omit it only if no other service uses the \
+                 same identity provider";
             return Err((
                 AUDIENCE,
                 format!("OAUTHBEARER needs `{AUDIENCE}`: {why}, and `{ANY_AUDIENCE}` is set"),
@@ -360,7 +362,7 @@ fn users(modules: &LoginModules<'_>) -> Result<Users, String> {
         required(modules.find(Mechanism::Plain)?, Mechanism::Plain, &format!("users, as in {NEEDED}"))?;
     let users: Users = entry.options_of("user_").map(|(name, it)| (name.to_owned(), it.clone())).collect();
     if users.is_empty() {
-        return Err(format!("PLAIN has no users: {} has to name them, as in {NEEDED}", entry.source));
+        return Err(format!("PLAIN has no users: {} must define them, as in {NEEDED}", entry.source));
     }
     Ok(users)
 }

@@ -3,10 +3,10 @@
 
 use super::broker_settings;
 
-/// Longer than any setting behind the names of a listener and a mechanism.
+/// Longer than any setting's name, including a listener and a mechanism prefix.
 const NAME_BYTES_MAX: usize = 128;
 
-/// Whether a text is spelled like a setting's name. Base64 and most passwords are not.
+/// Whether `text` looks like a setting's name. Base64 and most passwords do not.
 pub(super) fn is_name(text: &str) -> bool {
     let first = text.split('.').next().unwrap_or_default();
     text.len() <= NAME_BYTES_MAX
@@ -20,15 +20,15 @@ pub(super) fn is_secret(name: &str) -> bool {
     names().any(|secret| name.ends_with(secret))
 }
 
-/// What is wrong with a value that must not hold a secret, if it does.
+/// Returns an error message if the value of a non-secret setting contains a secret.
 pub(super) fn found_in(text: &str) -> Option<String> {
     if text.contains("PRIVATE KEY-----") {
-        return Some("the value holds a private key, which belongs in `ssl.keystore.key`".to_owned());
+        return Some("the value contains a private key, which belongs in `ssl.keystore.key`".to_owned());
     }
     let text = text.to_lowercase().replace('_', ".");
     let is_assigned = |name: &&str| text.split(name).skip(1).any(|rest| rest.trim_start().starts_with('='));
     let name = names().find(is_assigned)?;
-    Some(format!("the value runs on into `{name}`: look for a stray backslash or quote"))
+    Some(format!("the value continues into the setting `{name}`: check for a stray backslash or quote"))
 }
 
 fn names() -> impl Iterator<Item = &'static str> {

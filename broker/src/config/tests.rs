@@ -172,9 +172,9 @@ fn a_core_may_have_a_listener_of_its_own() {
     );
     check(
         "[[core]]\nlistener = 'A://:1'\n[[core]]\nlistener = 'A://:2'",
-        "broker.toml:5:12: listener A is there twice",
+        "broker.toml:5:12: listener A is defined twice",
     );
-    check("[[core]]\nlistener = 'PLAINTEXT://:1'", "broker.toml:3:12: listener PLAINTEXT is there twice");
+    check("[[core]]\nlistener = 'PLAINTEXT://:1'", "broker.toml:3:12: listener PLAINTEXT is defined twice");
     assert!(
         refused(&format!("{map}[[core]]\nlistener = 'A://0.0.0.0:1'"))
             .starts_with("broker.toml:3:12: clients cannot")
@@ -199,11 +199,11 @@ fn mistakes_are_all_told_with_their_places() {
     let check = |file: &str, message: &str| assert_eq!(refused(file), message);
     check(
         "retention.ms = 5",
-        "broker.toml:1:1: `retention.ms` is a setting of topics; their default is `log.retention.ms`",
+        "broker.toml:1:1: `retention.ms` is a topic setting; its broker-wide default is `log.retention.ms`",
     );
     check(
         "remote.storage.enable = true",
-        "broker.toml:1:1: `remote.storage.enable` is a setting of topics, and only theirs",
+        "broker.toml:1:1: `remote.storage.enable` is a topic setting and has no broker-wide default",
     );
     check(
         "super.users = 'alice'\n'authorizer.class.name' = 'org.apache.kafka.metadata.authorizer.StandardAuthorizer'",
@@ -211,7 +211,7 @@ fn mistakes_are_all_told_with_their_places() {
     );
     check(
         "listener.name.in.log.dirs = 'x'",
-        "broker.toml:1:1: `log.dirs` is no setting of a single listener",
+        "broker.toml:1:1: `log.dirs` cannot be set per listener",
     );
     check("zzz = 1", "broker.toml:1:1: unknown setting `zzz`");
     check(
@@ -237,7 +237,7 @@ fn what_is_not_built_is_refused_unless_it_asks_for_nothing() {
         "broker.toml:1:1: `ssl.engine.factory.class` is not supported yet: leave it out (default: unset)";
     assert_eq!(refused("ssl.engine.factory.class = 'x'"), message);
     load("ssl.engine.factory.class = ''\nsasl.enabled.mechanisms = ['GSSAPI']\n");
-    // What a single node needs, people say too.
+    // The single-node defaults are also accepted when they are set explicitly.
     for (name, text) in SINGLE_NODE {
         load(&format!("{name} = '{text}'"));
     }
@@ -283,10 +283,10 @@ fn kafkas_single_node_configuration_is_taken() {
 fn unknown_variables_are_told_and_forgiven() {
     let environment = [("MILLSTREAM_SERVICE_HOST", "10.0.0.1"), ("MILLSTREAM_LOG", "debug")];
     let config = load_all("", &environment, &CommandLine::default()).unwrap();
-    assert_eq!(config.warnings, ["MILLSTREAM_SERVICE_HOST is not a setting's variable"]);
+    assert_eq!(config.warnings, ["MILLSTREAM_SERVICE_HOST does not match any setting and is ignored"]);
 }
 
-/// Facts of Kafka's that the table repeats.
+/// Compares the table with the types, defaults and update modes recorded from Kafka.
 #[test]
 fn table_says_what_kafka_says() {
     let facts = include_str!("broker_settings/kafka_facts.tsv");
@@ -317,7 +317,7 @@ fn tables_are_consistent() {
     let own = OWN_SETTINGS.iter().map(|own| &own.setting);
     for setting in broker_settings::all().map(|row| &row.setting).chain(own) {
         let Setting { name, doc, .. } = setting;
-        assert!(spellings.insert(variables::spelled(name)), "{name} has the variable of another");
+        assert!(spellings.insert(variables::spelled(name)), "{name} has the same environment variable as another setting");
         assert!(
             doc.ends_with('.') && doc.starts_with(|c: char| c.is_uppercase() || c.is_lowercase()),
             "{name}"
@@ -401,7 +401,7 @@ fn compaction_goes_by_what_was_set_last_for_this_broker_or_else_for_all() {
     let now = set("7", rate, Some("1000"));
     let expected = LogCleaner { backoff_ms: 30, io_max_bytes_per_second: 1000.0, ..config.live.log_cleaner };
     assert_eq!(now, expected);
-    // Read at the start only.
+    // This setting is read only at startup.
     assert_eq!(set("7", "log.cleaner.enable", Some("false")), expected);
     let now = set("7", rate, None);
     assert_eq!(now, LogCleaner { io_max_bytes_per_second: 2e6, ..expected });
@@ -422,14 +422,14 @@ fn groups_take_their_defaults_and_bounds_from_settings_that_there_are() {
     }
 }
 
-/// What the broker starts with, without the texts that it was read from.
+/// Formats the resulting configuration, without the raw values that it was built from.
 fn shown(text: &str) -> String {
     let config = load(text);
     let bare = Config { statics: Overrides::default(), values: Values::default(), ..config };
     format!("{bare:?}")
 }
 
-/// What a listener goes by that has a value for this setting.
+/// Formats the TLS settings of a listener that has a non-default value for `setting`.
 fn tls(setting: &str) -> String {
     let value = match setting {
         "ssl.client.auth" => "required",
@@ -444,7 +444,7 @@ fn tls(setting: &str) -> String {
     format!("{:?}", settings.unwrap())
 }
 
-/// A value that is not the default.
+/// Returns a value that is not the default.
 fn another(name: &str, kind: SettingKind) -> &'static str {
     match (name, kind) {
         ("authorizer.class.name", _) => "'org.apache.kafka.metadata.authorizer.StandardAuthorizer'",
@@ -474,7 +474,7 @@ fn another(name: &str, kind: SettingKind) -> &'static str {
     }
 }
 
-/// A setting that claims to be honoured must reach the code: giving it another value gives another configuration.
+/// A setting marked as honored must reach the code: changing its value must change the configuration.
 #[test]
 fn honoured_settings_change_what_the_broker_starts_with() {
     let before = shown("");
@@ -488,7 +488,7 @@ fn honoured_settings_change_what_the_broker_starts_with() {
                 assert_ne!(shown(MEMBER), before);
                 continue;
             }
-            // Of a broker whose controllers are other nodes.
+            // These apply only to a broker with external controllers.
             (
                 "controller.quorum.voters"
                 | "controller.quorum.bootstrap.servers"
@@ -530,13 +530,13 @@ fn honoured_settings_change_what_the_broker_starts_with() {
                 assert_ne!(tls(name), tls(""), "{name}");
                 continue;
             }
-            // Of a listener that asks who comes.
+            // This applies only to a SASL listener.
             ("connections.max.reauth.ms", _) => {
                 let asking = "listeners = 'SASL_PLAINTEXT://:1'\nsasl.enabled.mechanisms = 'SCRAM-SHA-256'";
                 assert_ne!(shown(&format!("{asking}\n{name} = 7")), shown(asking));
                 continue;
             }
-            // See the tests of their own.
+            // These have their own tests.
             ("config.providers" | "default.replication.factor", _) => continue,
             (name, _) if name.starts_with("sasl.") || name.starts_with("delegation.token.") => continue,
             (_, kind) => another(name, kind),
@@ -551,7 +551,7 @@ fn what_members_of_a_cluster_are_told_changes_what_they_start_with() {
     let text = MEMBER.replace("'c:9093'", "'other:9093'");
     assert_ne!(shown(&text), shown(MEMBER));
     let voters = "process.roles = 'broker'\nnode.id = 2\ncontroller.quorum.voters = '1@other:9093'";
-    assert_eq!(shown(voters), shown(&text), "either names them");
+    assert_eq!(shown(voters), shown(&text), "both settings specify the controllers");
     for line in [
         "controlled.shutdown.enable = false",
         "broker.heartbeat.interval.ms = 77",
@@ -573,16 +573,16 @@ fn a_member_of_a_cluster_needs_to_know_who_it_is_and_whom_to_ask() {
     let membership = config.membership.unwrap();
     assert_eq!(membership.controllers[0].to_string(), "c:9093");
     assert_eq!(membership.inter_broker_listener, "PLAINTEXT");
-    assert_eq!(config.offsets_topic.replication_factor, 3, "Kafka's default, there being others");
+    assert_eq!(config.offsets_topic.replication_factor, 3, "Kafka's default applies in a cluster");
     for (file, message) in [
         ("process.roles = 'broker'\nnode.id = 2", "needs the addresses of its controllers"),
         (
             "process.roles = 'broker'\ncontroller.quorum.bootstrap.servers = 'c:1'",
-            "needs a `node.id` of its own",
+            "needs an explicit `node.id`",
         ),
-        ("process.roles = 'controller'", "a controller alone is not supported yet"),
+        ("process.roles = 'controller'", "a controller-only node is not supported yet"),
         (&MEMBER.replace("c:9093", "c"), "`c` is not the address of a controller: host:port"),
-        (&format!("{MEMBER}\ninter.broker.listener.name = 'B'"), "the listener B, which is not there"),
+        (&format!("{MEMBER}\ninter.broker.listener.name = 'B'"), "the inter-broker listener B is not defined"),
     ] {
         let refused = refused(file);
         assert!(refused.contains(message) && refused.lines().count() == 1, "{refused}");
@@ -599,12 +599,12 @@ fn times_of_consumer_groups_keep_to_their_bounds() {
     for (file, message) in [
         (
             "group.consumer.session.timeout.ms = 44999",
-            "not from `group.consumer.min.session.timeout.ms`, 45000, to",
+            "must be between `group.consumer.min.session.timeout.ms` (45000) and",
         ),
         ("group.consumer.max.heartbeat.interval.ms = 4000", "is 4000, less than"),
         (
             "group.consumer.min.session.timeout.ms = 1\ngroup.consumer.session.timeout.ms = 5000",
-            "`group.consumer.heartbeat.interval.ms` is 5000, not less than",
+            "`group.consumer.heartbeat.interval.ms` is 5000, but must be less than",
         ),
         ("group.consumer.assignors = ['range', 'mine']", "there is no assignor `mine`"),
     ] {

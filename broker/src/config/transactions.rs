@@ -1,4 +1,4 @@
-//! What transactions are run by, and the topic that keeps them.
+//! The transaction coordinator's settings and the definition of the transaction state topic.
 
 use cluster::transactions::TransactionSettings;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -6,7 +6,7 @@ use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicCo
 use super::replicas;
 use super::values::Values;
 
-/// The topic whose partitions keep transactional ids.
+/// The topic that stores the state of transactional IDs.
 pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 pub(super) fn settings(values: &Values) -> TransactionSettings {
@@ -18,7 +18,7 @@ pub(super) fn settings(values: &Values) -> TransactionSettings {
     }
 }
 
-/// The topic as Kafka creates it when somebody first asks for a coordinator.
+/// Returns the transaction state topic as Kafka creates it on the first FindCoordinator request.
 pub(super) fn topic(values: &Values) -> CreatableTopic {
     let config =
         |name: &str, value: String| CreatableTopicConfig { name: name.to_owned(), value: Some(value) };

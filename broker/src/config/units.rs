@@ -1,6 +1,7 @@
-//! Sizes and times as people write them: `64 MiB`, `7d`. In the unit that the setting's name says.
+//! Parses sizes and durations with units, such as `64 MiB` and `7d`, and converts them to the unit in the
+//! setting's name.
 
-/// What a number counts.
+/// The unit of a setting's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unit {
     Bytes,
@@ -34,7 +35,7 @@ const TIMES_MS: &[(&str, i64)] = &[
 ];
 
 impl Unit {
-    /// The unit in a setting's name.
+    /// Derives the unit from a setting's name.
     pub(super) fn of(name: &str) -> Option<Self> {
         let mut words = name.split(['.', '_']);
         if words.clone().any(|word| word == "bytes")
@@ -52,7 +53,7 @@ impl Unit {
         }
     }
 
-    /// A number with a unit, as a number of this one. `None` if it is nothing of the kind.
+    /// Converts a number with a unit suffix to this unit. Returns `None` if `text` does not have that form.
     pub(super) fn read(self, text: &str) -> Option<Result<i64, String>> {
         let text = text.trim();
         let digits = text.find(|c: char| !(c.is_ascii_digit() || c == '_'))?;
@@ -61,7 +62,7 @@ impl Unit {
         let suffix = suffix.trim_start();
         let table = if self == Self::Bytes { SIZES } else { TIMES_MS };
         let factor = table.iter().find(|(name, _)| *name == suffix)?.1;
-        let too_large = || format!("{text} is more than can be counted");
+        let too_large = || format!("{text} is too large");
         let Some(total) = number.checked_mul(factor) else { return Some(Err(too_large())) };
         let own = self.in_own();
         if total % own != 0 {
@@ -121,7 +122,7 @@ mod tests {
         check(Unit::Seconds, "1min", Some(Ok(60)));
         let uneven = "90min is not a whole number of hours".to_owned();
         check(Unit::Hours, "90min", Some(Err(uneven)));
-        let large = "9999999 TiB is more than can be counted".to_owned();
+        let large = "9999999 TiB is too large".to_owned();
         check(Unit::Bytes, "9999999 TiB", Some(Err(large)));
         for nothing in ["", "5", "-1", "MiB", "5 m", "1.5 GiB", "5 MiBs", "five MiB"] {
             check(Unit::Bytes, nothing, None);

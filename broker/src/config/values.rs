@@ -1,4 +1,4 @@
-//! What was given for which setting, and where. Later layers replace what earlier ones said.
+//! The configured value of each setting, with its origin. Later layers override earlier ones.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,12 +12,12 @@ use super::broker_settings;
 use super::own_settings::{self, OWN_SETTINGS};
 use super::units::Unit;
 
-/// Where a value was given. In the order in which layers are applied.
+/// Where a value was set. The variants are in the order in which layers are applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// What one node alone needs.
+    /// A default for a standalone node.
     SingleNode,
-    /// `--default`, by which the container image gives its own.
+    /// `--default`, which the container image uses for its defaults.
     Default(String),
     /// `--dev`.
     Dev,
@@ -28,9 +28,9 @@ pub(crate) enum Origin {
     },
     KafkaVariable(String),
     Environment(String),
-    /// The argument.
+    /// A command line argument.
     CommandLine(String),
-    /// Since the start, through the admin API.
+    /// Set at runtime through the admin API.
     Running,
 }
 
@@ -48,7 +48,8 @@ impl Origin {
     }
 }
 
-/// Settings that say the same, the strongest first. That counts within a layer; else the later layer does.
+/// Groups of synonymous settings, highest precedence first. That order applies within a layer; across layers,
+/// the later layer wins.
 const SYNONYMS: &[&[&str]] = &[
     &["log.dirs", "log.dir"],
     &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
@@ -56,14 +57,14 @@ const SYNONYMS: &[&[&str]] = &[
     &["log.roll.jitter.ms", "log.roll.jitter.hours"],
 ];
 
-/// What is wrong, and where.
+/// A configuration error and its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Problem {
     pub(crate) origin: Origin,
     pub(crate) message: String,
 }
 
-/// What is wrong with a setting: its name, that it is set at all, or what it is set to.
+/// Why a setting is invalid: its name is unknown, it is not supported yet, or its value is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Wrong {
     Name(String),
@@ -71,16 +72,16 @@ pub(super) enum Wrong {
     Value(String),
 }
 
-/// A value that was given.
+/// A configured value.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Given {
-    /// As Kafka would write it: units are gone.
+    /// The value in Kafka's text form, with any unit converted.
     pub(crate) text: String,
     pub(crate) value: Value,
     pub(crate) origin: Origin,
 }
 
-/// A value that was given for one listener, or for one of its SASL mechanisms. Names are in lower case.
+/// A value set for one listener, or for one of its SASL mechanisms. Names are in lower case.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scoped<'a> {
     pub(super) listener: &'a str,
@@ -89,18 +90,18 @@ pub(super) struct Scoped<'a> {
     pub(super) given: &'a Given,
 }
 
-/// Everything that was given, by name.
+/// All configured values, by setting name.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Values {
     given: BTreeMap<&'static str, Given>,
-    /// What was given for one listener, by its name in small letters, and there for one SASL mechanism.
+    /// The per-listener values by lower-case listener name. Within a listener, the per-mechanism values.
     narrower: BTreeMap<String, Self>,
 }
 
-/// As the names of settings have them.
+/// The SASL mechanisms as they appear in setting names.
 pub(super) const MECHANISMS: &[&str] = &["gssapi", "plain", "scram-sha-256", "scram-sha-512", "oauthbearer"];
 
-/// What else than `ssl.` and `sasl.` a listener may have for itself.
+/// The settings besides `ssl.` and `sasl.` that can be set per listener.
 const OF_LISTENERS: &[&str] = &[
     "connections.max.reauth.ms",
     "max.connections",
@@ -114,12 +115,12 @@ impl Values {
         self.given.get(name)
     }
 
-    /// All that was given, by name.
+    /// Iterates over the configured values, sorted by name.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&'static str, &Given)> {
         self.given.iter().map(|(name, given)| (*name, given))
     }
 
-    /// All that was given for single listeners.
+    /// Returns all per-listener values.
     pub(super) fn scoped(&self) -> Vec<Scoped<'_>> {
         let mut all = Vec::new();
         for (listener, own) in &self.narrower {
@@ -131,19 +132,20 @@ impl Values {
         all
     }
 
-    /// As [`Self::given`], of a name that may have a listener's prefix.
+    /// Like [`Self::given`], but `name` may have a listener prefix.
     pub(super) fn given_as(&self, name: &str) -> Option<&Given> {
         let is_it = |scoped: &Scoped<'_>| scoped.to_string().eq_ignore_ascii_case(name);
         self.given(name).or_else(|| self.scoped().into_iter().find(is_it).map(|scoped| scoped.given))
     }
 
-    /// What was given for Kafka's settings, as the static layer that topics inherit from.
+    /// Returns the configured values of Kafka's settings, as the static layer that topics inherit from.
     pub(crate) fn statics(&self) -> Overrides {
         let kafkas = self.iter().filter(|(name, _)| broker_settings::find(name).is_some());
         kafkas.map(|(name, given)| (name, given.text.as_str())).collect()
     }
 
-    /// Takes in one value. `name` may be in the table `kafka` or `node`, which only group.
+    /// Parses and stores one value. `name` may be prefixed with the TOML table `kafka` or `node`, which serve
+    /// only for grouping.
     pub(super) fn give(&mut self, name: &str, text: &str, origin: Origin) -> Result<(), Wrong> {
         if let Some(own) = name.strip_prefix("kafka.").unwrap_or(name).strip_prefix(LISTENER_PREFIX) {
             return self.give_listener(own, text, origin);
@@ -162,7 +164,7 @@ impl Values {
         Ok(())
     }
 
-    /// `name` begins with that of the listener.
+    /// Stores a per-listener value. `name` starts with the listener's name.
     fn give_listener(&mut self, name: &str, text: &str, origin: Origin) -> Result<(), Wrong> {
         let (listener, setting) = name.split_once('.').unwrap_or((name, ""));
         let values = self.narrower.entry(listener.to_lowercase()).or_default();
@@ -173,7 +175,7 @@ impl Values {
             _ => (values, setting),
         };
         if !is_of_listeners(setting) {
-            return Err(Wrong::Name(format!("`{setting}` is no setting of a single listener")));
+            return Err(Wrong::Name(format!("`{setting}` cannot be set per listener")));
         }
         values.give(setting, text, origin)
     }
@@ -183,7 +185,8 @@ impl Values {
         self.narrower.get(&listener.to_lowercase()).is_some_and(|own| own.given(name).is_some())
     }
 
-    /// What holds for a listener; and of that, for a SASL mechanism.
+    /// Returns the effective values for a listener or, when called on a listener's values, for a SASL
+    /// mechanism.
     pub(crate) fn narrowed_to(&self, name: &str) -> Self {
         let Some(narrower) = self.narrower.get(&name.to_lowercase()) else {
             return Self { given: self.given.clone(), narrower: BTreeMap::new() };
@@ -193,7 +196,7 @@ impl Values {
         Self { given, narrower: narrower.narrower.clone() }
     }
 
-    /// As [`Self::give`], for tests that give what a broker would refuse.
+    /// Like [`Self::set`], for tests that need values which a broker would reject.
     #[cfg(test)]
     pub(super) fn give_unchecked(&mut self, name: &str, text: &str, origin: Origin) {
         let setting = setting(name).unwrap();
@@ -201,27 +204,27 @@ impl Values {
         self.given.insert(setting.name, Given { text: text.to_owned(), value, origin });
     }
 
-    /// Takes in what holds unless somebody says otherwise.
+    /// Stores a single-node default, unless the setting is already set.
     pub(super) fn give_unless_given(&mut self, name: &str, text: &str) {
-        let setting = setting(name).expect("in the table");
+        let setting = setting(name).expect("the setting is in the table");
         if !self.given.contains_key(setting.name) {
-            let value = setting.parse(text).expect("valid in the table");
+            let value = setting.parse(text).expect("the default is valid");
             self.given
                 .insert(setting.name, Given { text: text.to_owned(), value, origin: Origin::SingleNode });
         }
     }
 
-    /// With what was set while running instead, as far as that acts at once.
+    /// Returns these values with the dynamic overrides applied, for the settings that take effect at runtime.
     pub(super) fn with_live<'a>(&self, set: impl IntoIterator<Item = &'a Overrides>) -> Self {
         let mut values = self.clone();
         for (name, text) in set.into_iter().flat_map(Overrides::iter) {
             if let Some(own) = name.strip_prefix(LISTENER_PREFIX) {
-                // Checked when it was set.
+                // The value was validated when it was set.
                 let _ = values.give_listener(own, text, Origin::Running);
                 continue;
             }
             let Some(setting) = live_settings::own(name) else { continue };
-            // Checked when it was set.
+            // The value was validated when it was set.
             if let Ok(value) = setting.parse(text) {
                 let given = Given { text: text.to_owned(), value, origin: Origin::Running };
                 values.given.insert(setting.name, given);
@@ -230,7 +233,7 @@ impl Values {
         values
     }
 
-    /// Takes in one value of a core.
+    /// Parses and stores one per-core value.
     pub(super) fn give_core(&mut self, name: &str, text: &str, origin: Origin) -> Result<(), Wrong> {
         let Some(own) = own_settings::find(name).filter(|own| own.per_core) else {
             let names = OWN_SETTINGS.iter().filter(|own| own.per_core).map(|own| own.setting.name);
@@ -242,44 +245,44 @@ impl Values {
         Ok(())
     }
 
-    /// The value that holds: given or default.
+    /// Returns the effective value: the configured one, or the default.
     pub(crate) fn value(&self, name: &str) -> Option<Value> {
         match self.given(name) {
             Some(given) => Some(given.value.clone()),
-            None => setting(name).expect("in the table").default_value(),
+            None => setting(name).expect("the setting is in the table").default_value(),
         }
     }
 
     pub(super) fn long(&self, name: &str) -> i64 {
-        self.value(name).and_then(|value| value.as_i64()).expect("a whole number in the table, and not null")
+        self.value(name).and_then(|value| value.as_i64()).expect("the setting is a non-null integer")
     }
 
     pub(super) fn double(&self, name: &str) -> f64 {
-        self.value(name).and_then(|value| value.as_f64()).expect("a double in the table, and not null")
+        self.value(name).and_then(|value| value.as_f64()).expect("the setting is a non-null double")
     }
 
     pub(super) fn int(&self, name: &str) -> i32 {
-        i32::try_from(self.long(name)).expect("an int in the table")
+        i32::try_from(self.long(name)).expect("the setting is an int")
     }
 
-    /// A count or size that is not negative.
+    /// Returns a non-negative count or size.
     pub(super) fn size(&self, name: &str) -> usize {
-        usize::try_from(self.long(name)).expect("bounded from below in the table")
+        usize::try_from(self.long(name)).expect("the setting cannot be negative")
     }
 
     pub(super) fn boolean(&self, name: &str) -> bool {
-        self.value(name).and_then(|value| value.as_bool()).expect("a boolean in the table")
+        self.value(name).and_then(|value| value.as_bool()).expect("the setting is a boolean")
     }
 
     pub(super) fn text(&self, name: &str) -> Option<String> {
-        self.value(name).map(|value| value.as_text().expect("a text in the table").to_owned())
+        self.value(name).map(|value| value.as_text().expect("the setting is a string").to_owned())
     }
 
     pub(super) fn list(&self, name: &str) -> Option<Vec<String>> {
-        self.value(name).map(|value| value.as_list().expect("a list in the table").to_vec())
+        self.value(name).map(|value| value.as_list().expect("the setting is a list").to_vec())
     }
 
-    /// A complaint about what was given for a setting.
+    /// Creates an error located where the setting `name` was set.
     pub(super) fn problem(&self, name: &str, message: impl Into<String>) -> Problem {
         let origin = self.given(name).map_or(Origin::SingleNode, |given| given.origin.clone());
         Problem { origin, message: message.into() }
@@ -291,7 +294,7 @@ pub(super) fn is_of_listeners(name: &str) -> bool {
     name.starts_with("ssl.") || name.starts_with("sasl.") || OF_LISTENERS.contains(&name)
 }
 
-/// All names that stand above the cores' tables.
+/// Returns the names of all top-level settings.
 pub(super) fn names() -> impl Iterator<Item = &'static str> {
     let own = OWN_SETTINGS.iter().filter(|own| !own.only_per_core).map(|own| own.setting.name);
     own.chain(broker_settings::all().map(|row| row.setting.name))
@@ -318,14 +321,14 @@ fn unknown(name: &str) -> String {
     }
     if let Some(topic) = topic_settings::find(name) {
         return match topic.synonyms.first() {
-            Some(synonym) => format!("`{name}` is a setting of topics; their default is `{}`", synonym.name),
-            None => format!("`{name}` is a setting of topics, and only theirs"),
+            Some(synonym) => format!("`{name}` is a topic setting; its broker-wide default is `{}`", synonym.name),
+            None => format!("`{name}` is a topic setting and has no broker-wide default"),
         };
     }
     format!("unknown setting `{name}`{}", did_you_mean(name, names()))
 }
 
-/// The name that is nearest to a wrong one, if any is near.
+/// Returns the name closest to a misspelled one, if any is close enough.
 pub(super) fn nearest(wrong: &str, names: impl Iterator<Item = &'static str>) -> Option<&'static str> {
     let far = 2 + wrong.len() / 6;
     let nearest = names.map(|name| (distance(wrong, name), name)).min();
@@ -336,7 +339,7 @@ pub(super) fn did_you_mean(wrong: &str, names: impl Iterator<Item = &'static str
     nearest(wrong, names).map_or_else(String::new, |name| format!("; did you mean `{name}`?"))
 }
 
-/// How many characters have to be put in, taken out or replaced.
+/// Returns the Levenshtein distance between two strings.
 pub(super) fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
@@ -352,7 +355,7 @@ pub(super) fn distance(a: &str, b: &str) -> usize {
     row[b.len()]
 }
 
-/// Reads a value, with a unit if the setting has one.
+/// Parses a value, converting its unit if the setting has one.
 fn read(setting: &'static Setting, text: &str, origin: Origin) -> Result<(&'static str, Given), Wrong> {
     let plain = match Unit::of(setting.name).and_then(|unit| unit.read(text)) {
         Some(number) => {

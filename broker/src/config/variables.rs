@@ -1,4 +1,4 @@
-//! `MILLSTREAM_` variables: the setting that each one stands for. Letter case is ignored.
+//! Maps `MILLSTREAM_` environment variables to settings. Letter case is ignored.
 
 use cluster::live_settings::LISTENER_PREFIX;
 
@@ -9,7 +9,7 @@ use super::values::{self, MECHANISMS};
 const PREFIX: &str = "MILLSTREAM_";
 /// Set by the container image.
 pub(super) const IN_IMAGE: &str = "MILLSTREAM_IN_IMAGE";
-/// Read elsewhere.
+/// Variables that are not settings and are read elsewhere.
 const OTHERS: &[&str] =
     &["MILLSTREAM_LOG", "MILLSTREAM_CONFIG", "MILLSTREAM_BOOTSTRAP", "MILLSTREAM_COMMAND_CONFIG", IN_IMAGE];
 const PROVIDER_SETTINGS: &[&str] = &["class", "param.allowed.paths", "param.allowlist.pattern"];
@@ -20,11 +20,12 @@ pub(super) enum Meaning {
     Setting(String),
     /// `MILLSTREAM_CORE_2_CPU`: a setting in the `[[core]]` table with this index.
     Core(usize, &'static str),
-    /// A listener's setting, or none; [`listener_setting`] tells once the listeners are known.
+    /// A per-listener setting or an unknown variable. [`listener_setting`] decides once the listeners are
+    /// known.
     Other,
 }
 
-/// None for a variable that does not configure the broker.
+/// Returns `None` for a variable that does not configure the broker.
 pub(super) fn meaning(variable: &str) -> Option<Meaning> {
     let variable = variable.to_uppercase();
     let key = variable.strip_prefix(PREFIX).filter(|_| !OTHERS.contains(&variable.as_str()))?;
@@ -33,13 +34,13 @@ pub(super) fn meaning(variable: &str) -> Option<Meaning> {
     Some(setting.or_else(|| core_setting(key)).unwrap_or(Meaning::Other))
 }
 
-/// The variable read as the name of a setting, whether or not there is one.
+/// Converts a variable to a dotted setting name, whether or not that setting exists.
 pub(super) fn dotted(variable: &str) -> String {
     variable.get(PREFIX.len()..).unwrap_or_default().to_lowercase().replace('_', ".")
 }
 
-/// The full name of a listener's setting. An underscore may stand for a dot, a dash or itself, so the
-/// variable is compared with the names of `listeners`, which are in lower case.
+/// Returns the full name of a per-listener setting. An underscore may stand for a dot, a dash or itself, so
+/// the variable is matched against `listeners`, which are in lower case.
 pub(super) fn listener_setting(variable: &str, listeners: &[String]) -> Option<String> {
     let variable = variable.to_uppercase();
     let key = variable.strip_prefix(PREFIX)?.strip_prefix(&spelled(LISTENER_PREFIX))?;
@@ -84,7 +85,7 @@ fn core_setting(key: &str) -> Option<Meaning> {
     Some(Meaning::Core(index, own.setting.name))
 }
 
-/// A name as part of a variable.
+/// Converts a setting name to its form in a variable.
 pub(super) fn spelled(name: &str) -> String {
     name.replace(['.', '-'], "_").to_uppercase()
 }

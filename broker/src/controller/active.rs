@@ -1,5 +1,5 @@
-//! The controller that decides for the cluster, where others do: found among those that the configuration names, and followed when
-//! another one is elected.
+//! Tracks the active controller of a remote quorum: discovers it through the configured controllers and
+//! switches to the new one after an election.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -12,13 +12,14 @@ use crate::config::membership::Address;
 use crate::patience::before;
 use crate::peer::{Credentials, Peer, PeerError};
 
-/// What this node knows of the quorum. The observer of the metadata log finds it out; who else has something to ask goes by it.
+/// What this node knows about the quorum's leader. The metadata log observer updates it, and every other
+/// request to the controller is routed by it.
 pub(crate) struct ActiveController {
-    /// Where to begin to ask.
+    /// The configured controllers, tried round-robin while the leader is unknown.
     bootstrap: Vec<Address>,
     next: Cell<usize>,
     leader: RefCell<Option<Leader>>,
-    /// The leader of the last log line, which is not repeated when it is lost and found again.
+    /// The leader that was last logged, so that losing and rediscovering it does not repeat the log line.
     logged: RefCell<Option<Leader>>,
     epoch: Cell<i32>,
     pub(super) credentials: Credentials,
@@ -30,7 +31,7 @@ struct Leader {
     address: Address,
 }
 
-/// How often somebody looks who waits for an election.
+/// How often a task that waits for an election checks for a leader.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 impl ActiveController {
@@ -46,7 +47,7 @@ impl ActiveController {
         })
     }
 
-    /// The newest that was heard of.
+    /// The highest quorum epoch seen so far.
     pub(crate) fn epoch(&self) -> i32 {
         self.epoch.get()
     }
@@ -55,7 +56,7 @@ impl ActiveController {
         self.leader.borrow().as_ref().map(|leader| leader.id)
     }
 
-    /// Whom to ask for the metadata: the leader, or whoever may know it.
+    /// The address to fetch metadata from: the leader if known, otherwise the next bootstrap controller.
     pub(super) fn to_ask(&self) -> Address {
         if let Some(leader) = &*self.leader.borrow() {
             return leader.address.clone();
@@ -65,7 +66,7 @@ impl ActiveController {
         self.bootstrap[next].clone()
     }
 
-    /// A node has said who leads in which epoch. Older news are no news.
+    /// Records the leader and epoch that a controller reported. Reports from older epochs are ignored.
     pub(super) fn hear(&self, id: i32, epoch: i32, address: Option<Address>) {
         if epoch < self.epoch.get() {
             return;
@@ -74,7 +75,7 @@ impl ActiveController {
         let leader = address.filter(|_| id >= 0).map(|address| Leader { id, address });
         if let Some(leader) = leader {
             if self.logged.replace(Some(leader.clone())).as_ref() != Some(&leader) {
-                tracing::info!(controller = id, address = %leader.address, epoch, "the cluster's controller");
+                tracing::info!(controller = id, address = %leader.address, epoch, "discovered the cluster's controller");
             }
             *self.leader.borrow_mut() = Some(leader);
         } else if is_new {
@@ -82,12 +83,12 @@ impl ActiveController {
         }
     }
 
-    /// It does not answer, or says that it leads no more.
+    /// Forgets the leader, because it does not respond or reports that it is no longer the leader.
     pub(super) fn lose(&self) {
         self.leader.take();
     }
 
-    /// Waits until it is known where the leader listens.
+    /// Waits until the leader's address is known.
     async fn address(&self) -> Address {
         loop {
             if let Some(leader) = &*self.leader.borrow() {
@@ -98,7 +99,7 @@ impl ActiveController {
     }
 }
 
-/// A connection to whichever controller is the active one.
+/// A connection to the currently active controller.
 pub(crate) struct ControllerChannel {
     active: Rc<ActiveController>,
     client_id: String,
@@ -110,8 +111,9 @@ impl ControllerChannel {
         Self { active, client_id: client_id.into(), peer: None }
     }
 
-    /// One attempt; `timeout` includes the wait for a controller to be elected or found. It may have lost its
-    /// leadership by the time it gets the request: its response says so.
+    /// Sends a request once, without retries. `timeout` includes the wait for a controller to be elected or
+    /// discovered. If that controller is no longer the leader when the request arrives, its response reports
+    /// so.
     pub(crate) async fn ask<Q: Message, A: Message>(
         &mut self,
         request: &Q,

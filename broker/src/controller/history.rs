@@ -1,5 +1,5 @@
-//! Reads what the metadata is made of, record by record: a snapshot, then the log behind it. In small steps: the log's
-//! own controller does so, too, while it serves.
+//! Reads metadata record by record: a snapshot, then the log after it. The reader yields often, because the
+//! controller also uses it while serving requests.
 
 use std::rc::Rc;
 
@@ -18,21 +18,21 @@ use super::ControllerError;
 use super::snapshot::SnapshotId;
 use crate::partition::records::{BATCH_BYTES_MAX, ReadError, STEP_NS, each_batch};
 
-/// Hands on each record with its offset.
+/// Passes each metadata record and its offset to a callback.
 pub(super) struct History<F> {
     take: F,
-    /// How many there were.
+    /// The number of records read.
     pub(super) records: u64,
-    /// Of the log's batches.
+    /// The size of the log batches read.
     pub(super) bytes: u64,
     pub(super) last_timestamp_ms: i64,
-    /// What the quorum last wrote for itself.
+    /// The quorum's state according to the control records read so far.
     pub(super) quorum: Quorum,
     decompressor: Decompressor,
     began_ns: u64,
 }
 
-/// Where the reader is in a snapshot's file.
+/// The reader's position in a snapshot file, relative to its header and footer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
     Before,
@@ -53,13 +53,13 @@ impl<F: FnMut(MetadataRecord, i64) -> Result<(), ControllerError>> History<F> {
         }
     }
 
-    /// All of a snapshot, as if it were one record at the offset before its end. [`ControllerError::Torn`] if it is
-    /// not whole.
+    /// Reads a snapshot. All its records get the last offset that it covers. Fails with
+    /// [`ControllerError::CorruptSnapshot`] if the file is incomplete or corrupt.
     pub(super) async fn snapshot(&mut self, disk: &dyn Disk, id: SnapshotId) -> Result<(), ControllerError> {
         self.file(disk, &id.path(), id.offset - 1).await
     }
 
-    /// As `snapshot`, of any file that is made like one.
+    /// Like `read_snapshot`, for any file in the snapshot format.
     pub(super) async fn file(
         &mut self,
         disk: &dyn Disk,
@@ -77,21 +77,21 @@ impl<F: FnMut(MetadataRecord, i64) -> Result<(), ControllerError>> History<F> {
             let mut read = 0;
             for batch in &mut walk {
                 let batch = batch.map_err(|error| torn(&error.to_string()))?;
-                part = part.after(&batch).ok_or_else(|| torn("its header or footer is missing"))?;
+                part = part.after(&batch).ok_or_else(|| torn("the header or footer is missing"))?;
                 self.batch(&batch, Some(offset)).await?;
                 read += batch.batch_len();
             }
             position += read as u64;
-            // A batch that is larger than the window; it is never larger than the file.
+            // Grow the window for a batch that does not fit. A valid batch is never larger than the file.
             window = if read > 0 { WINDOW_BYTES } else { window * 2 };
             if read == 0 && bytes.len() as u64 >= len - position {
-                return Err(torn("it ends within a batch"));
+                return Err(torn("the file ends within a batch"));
             }
         }
-        if part == Part::Behind { Ok(()) } else { Err(torn("its end is missing")) }
+        if part == Part::Behind { Ok(()) } else { Err(torn("the footer is missing")) }
     }
 
-    /// The log from one offset to another.
+    /// Reads the log from offset `from` up to `to`.
     pub(super) async fn log(&mut self, log: &Rc<Log>, from: i64, to: i64) -> Result<(), ControllerError> {
         let each = async |batch: &BatchView<'_>| {
             self.bytes += batch.batch_len() as u64;
@@ -101,7 +101,7 @@ impl<F: FnMut(MetadataRecord, i64) -> Result<(), ControllerError>> History<F> {
         each_batch(log, from, to, each).await
     }
 
-    /// `at`: the offset of all its records, if not their own.
+    /// Reads one batch. If `fixed_offset` is set, it replaces the offsets of all records.
     pub(super) async fn batch(
         &mut self,
         batch: &BatchView<'_>,
@@ -132,7 +132,7 @@ impl<F: FnMut(MetadataRecord, i64) -> Result<(), ControllerError>> History<F> {
 }
 
 impl Part {
-    /// Where the reader is behind a batch; none if it does not belong there.
+    /// Returns the position after `batch`, or `None` if the batch is not valid here.
     fn after(self, batch: &BatchView<'_>) -> Option<Self> {
         let mut decompressor = Decompressor::new();
         let first = match batch.is_control() {

@@ -1,4 +1,4 @@
-//! This broker as the controller knows it.
+//! This broker's identity and registration, as the controller sees them.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use protocol::records::builder::BatchBuilder;
 use crate::config::Config;
 use crate::config::metadata_log::MetadataLog;
 
-/// Who this broker is and where it is reached.
+/// This broker's identity and endpoints.
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
     pub(crate) cluster_id: String,
@@ -23,14 +23,14 @@ pub(crate) struct Node {
     pub(super) metadata_log: MetadataLog,
     endpoints: Vec<Endpoint>,
     rack: Option<String>,
-    /// Of the directory with the metadata log.
+    /// The id of the directory that holds the metadata log.
     pub(crate) metadata_dir: Uuid,
-    /// Of those for partitions.
+    /// The ids of the log directories that hold partitions.
     pub(crate) directory_ids: Vec<Uuid>,
 }
 
 impl Node {
-    /// `ports`: what each listener is bound to.
+    /// `ports` holds the port that each listener is bound to.
     pub(crate) fn of(config: &Config, ports: &[u16], cluster_id: &str, metadata_dir: Uuid) -> Self {
         let endpoint = |(listener, port): (&crate::config::Listener, &u16)| Endpoint {
             listener: listener.name.clone(),
@@ -49,7 +49,7 @@ impl Node {
         }
     }
 
-    /// Of a new cluster.
+    /// The quorum of a new cluster, with this node as the only voter.
     pub(super) fn quorum(&self) -> Quorum {
         Quorum::of(&Voter {
             id: self.settings.node_id,
@@ -58,7 +58,8 @@ impl Node {
         })
     }
 
-    /// The control batch that an epoch of a lone voter begins with. The log's first one also says who may vote.
+    /// Builds the control batch that starts an epoch of a single-voter quorum. The first batch of a log also
+    /// lists the voters.
     pub(super) fn head_of_epoch(&self, quorum: &Quorum, is_first: bool, now_ms: i64) -> Vec<u8> {
         let id = self.settings.node_id;
         let mut records = if is_first { head_of_log(id, quorum) } else { vec![leader_change(id)] };
@@ -71,7 +72,8 @@ impl Node {
         batch.build().expect(small)
     }
 
-    /// `epoch`: the offset the registration will have.
+    /// Builds the command that registers this broker. `epoch` is the offset that the registration record will
+    /// get.
     pub(crate) fn registration(&self, incarnation_id: Uuid, epoch: i64) -> RegisterBroker {
         let listener = |endpoint: &Endpoint| Listener {
             name: endpoint.listener.clone(),
@@ -97,7 +99,8 @@ impl Node {
         RegisterBroker { request, epoch, session_is_valid: false }
     }
 
-    /// As a member of a cluster that others decide for. `previous_epoch`: of the registration whose run ended in order, or -1.
+    /// Builds the BrokerRegistration request for remote controllers. `previous_epoch` is the broker epoch of
+    /// the last run if that shut down cleanly, otherwise -1.
     pub(crate) fn introduction(
         &self,
         incarnation_id: Uuid,
@@ -114,14 +117,15 @@ impl Node {
         request
     }
 
-    /// Leader epochs stay, since nothing that anybody saw is lost by a stop; unless the last run had promised less.
+    /// Builds the command that unfences this broker. Leader epochs normally stay, because a restart loses no
+    /// record that a client saw; `new_leader_epochs` bumps them if the last run had weaker durability.
     pub(crate) fn unfence(&self, broker_epoch: i64, new_leader_epochs: bool) -> UnfenceBroker {
         UnfenceBroker { broker_id: self.settings.node_id, broker_epoch, new_leader_epochs }
     }
 }
 
-/// Whether Millstream registered this broker last. Apache Kafka names the quorum's rules among the features, or knows fewer of
-/// them.
+/// Whether this broker's last registration came from Millstream. Apache Kafka either lists `kraft.version`
+/// among its features or supports fewer features.
 pub(super) fn was_registered_by_us(image: &Image, node_id: i32) -> bool {
     let Some(broker) = image.brokers.get(&node_id) else { return false };
     broker.features.keys().eq(FEATURES.iter().map(|feature| feature.name).collect::<BTreeSet<_>>())

@@ -1,8 +1,9 @@
-//! The metadata log of a cluster whose controllers are other nodes: fetched from them, kept here, and read as far as a majority of
-//! them has it.
+//! The metadata log observer, used when the controllers are other nodes. It fetches the log from them, stores
+//! it locally and hands out records up to the quorum's high watermark.
 //!
-//! What lies behind that may still be taken back, so it is kept, too, but counts for nothing yet. A power cut may cost the last of it
-//! here: it is fetched again. So is all of it if it is missing, damaged or not the controllers'.
+//! Records above the high watermark may still be truncated, so they are stored but not applied. If a power
+//! loss drops the end of the local log, that part is fetched again. The entire log is fetched again if it is
+//! missing, corrupt or diverges from the controllers' log.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -38,11 +39,12 @@ mod fetcher;
 
 use fetcher::Fetcher;
 
-/// What there is to apply, in its order.
+/// The next committed metadata to apply.
 pub(crate) enum News {
-    /// Records, each with its offset, and the offset behind the last of them.
+    /// Records with their offsets, and the offset after the last one.
     Records(Vec<(i64, MetadataRecord)>, i64),
-    /// This node was so far behind that it got all there is instead; the offset behind it.
+    /// A complete metadata image from a snapshot, sent because this node was too far behind, and the
+    /// snapshot's end offset.
     Everything(Box<Image>, i64),
 }
 
@@ -56,45 +58,45 @@ pub(crate) struct Observer {
     metadata_dir: Uuid,
     state: RefCell<State>,
     waiting: RefCell<Option<Promise<()>>>,
-    /// The offset behind the last record that every core has applied.
+    /// The offset after the last record that every core has applied.
     applied: Cell<i64>,
     kraft_version: Cell<i16>,
     /// When records or a part of a snapshot last arrived.
     progress_ns: Cell<u64>,
-    /// Nobody but Millstream ran on these data since they were last noted.
+    /// Only Millstream has run on this data since `quorum-state` was last written.
     is_ours: bool,
-    /// There was no log, so nothing tells who ran last.
+    /// There was no local log, so it is unknown which software ran last.
     is_new: bool,
     metrics: Rc<Metrics>,
 }
 
 #[derive(Default)]
 struct State {
-    /// Whoever applies the metadata has taken everything below.
+    /// Every record below this offset has been handed out to be applied.
     taken: i64,
-    /// Behind it.
+    /// Fetched records from `delivered_offset` on.
     pending: VecDeque<(i64, MetadataRecord)>,
-    /// Of a snapshot, which comes before them.
+    /// The image of a snapshot, to be handed out before `pending`.
     snapshot: Option<Box<Image>>,
-    /// A majority has everything below; -1 until a controller has said so.
+    /// The quorum's high watermark; -1 until a controller has reported it.
     high_watermark: i64,
-    /// Everything below the controller's high watermark was here after the last fetch.
+    /// The last fetch reached the controller's high watermark.
     is_current: bool,
-    /// When the last such fetch was sent, and the high watermark after it.
+    /// The send time of the last fetch that caught up, and the high watermark after it.
     current_fetch: Option<(u64, i64)>,
-    /// When the last one was sent whose records were applied before the next one ended.
+    /// The send time of the last such fetch whose records were applied before the next one completed.
     applied_fetch_ns: Option<u64>,
-    /// Something was taken, so the log can no longer be replaced.
+    /// Metadata has been handed out, so the local log can no longer be replaced.
     is_in_use: bool,
     /// A snapshot was fetched in place of records.
     has_gap: bool,
     /// Why the last fetch failed.
     failure: Option<String>,
-    /// How the log that the start found differs from the controllers'. Fetching has stopped.
+    /// How the log found at startup diverges from the controllers' log. If set, fetching has stopped.
     divergence: Option<String>,
 }
 
-/// Why a starting broker does not get the controllers' metadata.
+/// Why a starting broker failed to catch up with the controllers' metadata.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CatchUpError {
     #[error("{0}")]
@@ -109,20 +111,22 @@ pub(crate) enum CatchUpError {
 }
 
 const ANSWER_BYTES: i32 = 1 << 20;
-/// Kafka: when nothing comes for so long, another controller is asked.
+/// Kafka: after this long without a response, the fetch goes to another controller.
 const PATIENCE: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const CATCH_UP_STEP: Duration = Duration::from_millis(5);
 
 impl Observer {
-    /// Reads the local log. Nothing of it counts before a controller has confirmed it; a damaged one is set aside.
+    /// Opens and reads the local log; a corrupt one is set aside. Nothing in it is applied until a controller
+    /// confirms it.
     pub(crate) async fn open(
         home: &Home,
         node: &Node,
         controllers: &[Address],
         credentials: &Credentials,
     ) -> Result<Rc<Self>, ControllerError> {
-        // The stored epoch is not used: it would hide restored controllers for ever.
+        // Start from epoch 0: with the stored epoch, controllers restored from a backup would be ignored
+        // forever.
         let active = ActiveController::new(controllers.to_vec(), credentials.clone(), 0);
         match Self::read(home, node, active.clone()).await {
             Err(error) if is_damage(&error) => {
@@ -183,7 +187,8 @@ impl Observer {
         }))
     }
 
-    /// After [`CatchUpError::Diverged`]: the next [`Self::open`] begins with an empty log.
+    /// Sets the local log aside after [`CatchUpError::Diverged`], so that the next [`Self::open`] starts with
+    /// an empty one.
     pub(crate) async fn discard(&self, why: &str) -> Result<(), ControllerError> {
         self.close().await?;
         Ok(set_aside(&*self.disk, why).await?)
@@ -209,12 +214,12 @@ impl Observer {
         &self.metrics
     }
 
-    /// Whether a snapshot has stood in for records that this broker never saw.
+    /// Whether a fetched snapshot replaced records that this broker never saw.
     pub(crate) fn has_gap(&self) -> bool {
         self.state.borrow().has_gap
     }
 
-    /// Why the applied metadata may be out of date, if it may.
+    /// Returns the reason why the applied metadata may be stale, if there is one.
     pub(crate) fn delay(&self) -> Option<String> {
         let state = self.state.borrow();
         let is_applying = self.applied.get() < state.high_watermark;
@@ -224,14 +229,14 @@ impl Observer {
             .or_else(|| is_applying.then(|| "fetched records are not applied yet".to_owned()))
     }
 
-    /// Every core has applied what the controllers had committed at this time.
+    /// Returns a time such that every core has applied all that the controllers had committed by then.
     pub(crate) fn current_as_of_ns(&self) -> Option<u64> {
         let state = self.state.borrow();
         let applied = state.current_fetch.filter(|(_, high_watermark)| self.applied.get() >= *high_watermark);
         applied.map(|(sent_ns, _)| sent_ns).or(state.applied_fetch_ns)
     }
 
-    /// A fetch that was sent at this time has brought records, or found that there are none.
+    /// Records that the fetch sent at `sent_ns` succeeded, with or without records.
     fn note_fetch(&self, sent_ns: u64) {
         let applied_fetch_ns = self.current_as_of_ns();
         let mut state = self.state.borrow_mut();
@@ -241,12 +246,12 @@ impl Observer {
         }
     }
 
-    /// The log takes nothing more, though nobody closed it.
+    /// Resolves if the local log fails and stops accepting writes without having been closed.
     pub(crate) fn failed(&self) -> storage::disk::LocalFuture<'static, Option<Error>> {
         self.log.failed()
     }
 
-    /// What a heartbeat says: the offset of the last record that was applied.
+    /// The offset of the last applied record, as reported in broker heartbeats.
     pub(crate) fn applied_offset(&self) -> i64 {
         self.applied.get() - 1
     }
@@ -255,7 +260,7 @@ impl Observer {
         self.applied.set(next_offset);
     }
 
-    /// Waits until there is something that counts and was not taken yet, if only that the log went on.
+    /// Waits for committed metadata that has not been handed out yet. An update may only advance the offset.
     pub(crate) async fn next(&self) -> News {
         loop {
             if let Some(news) = self.try_next() {
@@ -267,7 +272,7 @@ impl Observer {
         }
     }
 
-    /// The offset after the last record that was taken.
+    /// The offset after the last record that was handed out.
     pub(crate) fn taken_offset(&self) -> i64 {
         self.state.borrow().taken
     }
@@ -276,8 +281,8 @@ impl Observer {
         self.state.borrow_mut().take()
     }
 
-    /// Waits until everything that the controllers have committed is here, and at least all below `offset`. The
-    /// timeout runs from the last progress, for there may be much to fetch.
+    /// Waits until everything that the controllers have committed is fetched, and at least all records below
+    /// `offset`. The timeout restarts on any progress, because there may be much to fetch.
     pub(crate) async fn catch_up(&self, offset: i64, timeout: Duration) -> Result<(), CatchUpError> {
         self.progress_ns.set(host().now_ns());
         loop {
@@ -293,7 +298,7 @@ impl Observer {
                     return Err(CatchUpError::Log(error));
                 }
                 if Duration::from_nanos(host().now_ns() - self.progress_ns.get()) > timeout {
-                    let cause = state.failure.as_deref().unwrap_or("the controllers commit nothing");
+                    let cause = state.failure.as_deref().unwrap_or("the controllers are not committing records");
                     return Err(CatchUpError::TimedOut { timeout, cause: cause.to_owned() });
                 }
             }
@@ -301,7 +306,7 @@ impl Observer {
         }
     }
 
-    /// Begins to fetch, and goes on until the log is closed.
+    /// Spawns the fetch and maintenance tasks, which run until the log is closed.
     pub(crate) fn begin(self: &Rc<Self>) {
         host().spawn(Class::Append, Box::pin(Fetcher::new(self.clone()).run()));
         let this = Rc::downgrade(self);
@@ -309,7 +314,7 @@ impl Observer {
             while let Some(observer) = this.upgrade()
                 && observer.log.fenced().is_none()
             {
-                // Order: the start reads the history before a snapshot replaces it.
+                // Order: startup must read the existing records before a new snapshot replaces them.
                 if observer.applied.get() > 0 {
                     let settled = async || observer.applied.get().min(observer.log.durable_offset());
                     observer.upkeep.look(settled).await;
@@ -321,7 +326,8 @@ impl Observer {
         host().spawn(Class::Background, Box::pin(tending));
     }
 
-    /// Everything below `end_offset` is fetched now. `high_watermark`: the controller's, -1 just after its election.
+    /// Queues fetched records, which are now complete up to `end_offset`. `high_watermark` is the
+    /// controller's, and is -1 just after its election.
     fn take_records(&self, records: Vec<(i64, MetadataRecord)>, end_offset: i64, high_watermark: i64) {
         let mut state = self.state.borrow_mut();
         state.pending.extend(records);
@@ -331,7 +337,7 @@ impl Observer {
         self.tell();
     }
 
-    /// What somebody waits for may be there.
+    /// Wakes the task that waits in `next`, if there is an update.
     fn tell(&self) {
         let has_news = self.state.borrow().has_news();
         let waiting = if has_news { self.waiting.borrow_mut().take() } else { None };
@@ -340,14 +346,14 @@ impl Observer {
         }
     }
 
-    /// Leaves the log's files as Kafka would.
+    /// Closes the local log, leaving its files as Kafka would.
     pub(crate) async fn close(&self) -> Result<(), ControllerError> {
         self.log.close().await?;
         Ok(())
     }
 }
 
-/// Whether the local log's content is at fault, not the disk.
+/// Whether the error comes from the local log's content rather than from the disk.
 fn is_damage(error: &ControllerError) -> bool {
     matches!(
         error,
@@ -358,8 +364,9 @@ fn is_damage(error: &ControllerError) -> bool {
     )
 }
 
-/// Renames the local log, which is then fetched again. It is kept because it may be all that is left of the
-/// metadata: of a single node that was started as a member by mistake, or of controllers that lost theirs.
+/// Renames the local log, so that it is fetched again. It is not deleted because it may be the only remaining
+/// metadata: that of a single node started as a cluster member by mistake, or of controllers that lost
+/// theirs.
 async fn set_aside(disk: &dyn Disk, cause: &str) -> Result<(), Error> {
     let id = Uuid::from_u64_pair(host().random(), host().random());
     let kept_as = folder_name_aside(METADATA_NAME, 0, FolderState::Stray, id);
@@ -386,7 +393,7 @@ impl State {
     }
 }
 
-/// Why the metadata does not come. Most of it passes.
+/// Why fetching metadata failed. Most causes are transient.
 #[derive(Debug, thiserror::Error)]
 enum ObserveError {
     #[error("{0}")]
@@ -395,28 +402,29 @@ enum ObserveError {
     Log(#[from] Error),
     #[error("{0}")]
     Record(#[from] ControllerError),
-    #[error("a batch of the metadata: {0}")]
+    #[error("invalid metadata batch: {0}")]
     Batch(String),
-    #[error("the controllers belong to another cluster than {0}; format the data directories with theirs")]
+    #[error("the controllers do not belong to this broker's cluster {0}; format the data directories with \
+         the controllers' cluster id")]
     OtherCluster(String),
     #[error("controller {address} responded with {}{}", .code.name(), advice(*.code))]
     Refused { address: Address, code: ErrorCode },
-    #[error("the local metadata log differs from the controllers' ({0}); a start fetches it again")]
+    #[error("the local metadata log differs from the controllers' ({0}); restart the broker to fetch it again")]
     Diverged(String),
-    #[error("the metadata log cannot be written, and no more fits in memory; free space on its disk")]
+    #[error("the metadata log cannot be written and the in-memory backlog is full; free space on its disk")]
     BacklogFull,
-    #[error("the snapshot: {0}")]
+    #[error("failed to fetch the metadata snapshot: {0}")]
     Snapshot(String),
 }
 
-/// What to do about a controller's error code, to be appended to its name.
+/// Returns advice for the operator, to be appended to the name of a controller's error code.
 pub(crate) fn advice(code: ErrorCode) -> &'static str {
     match code {
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
             ": grant this broker's principal CLUSTER_ACTION on the cluster"
         }
         ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::NOT_CONTROLLER => {
-            ": it is not the active controller; check that a majority of the controllers is running"
+            ": this node is not the active controller; check that a majority of the controllers is running"
         }
         ErrorCode::UNKNOWN_LEADER_EPOCH => {
             ": if the controllers were restored from a backup, restart this broker"

@@ -1,7 +1,7 @@
-//! `quorum-state`: Kafka's note, beside the metadata log, of who leads it and in which epoch.
+//! Kafka's `quorum-state` file, which is stored next to the metadata log and records its leader and epoch.
 //!
-//! Ours has one field more. Kafka passes over it, and writes the file anew whenever it leads or follows: so if the
-//! field is there, nobody but Millstream has run on these data since the epoch that it names.
+//! Millstream adds one field. Kafka ignores it, and rewrites the file whenever it becomes leader or follower.
+//! So if the field is present, only Millstream has run on this data since the epoch that it names.
 
 use std::io;
 
@@ -15,23 +15,25 @@ use storage::{Error, format};
 
 use super::node::was_registered_by_us;
 
-/// Epochs of the metadata log. Each start raises it, ours and Apache Kafka's.
+/// Epochs of the metadata log. Every startup, of Millstream or of Apache Kafka, raises the epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Epochs {
-    /// That of a run.
+    /// The epoch of this run.
     pub(crate) current: i32,
-    /// From this one on every run on these data was Millstream's. What Millstream noted of them in an earlier one is out of date:
-    /// Apache Kafka ran since. Notes of versions that knew no epochs are of epoch 0.
+    /// Every run from this epoch on was Millstream's. State that Millstream saved in an earlier epoch is
+    /// stale, because Apache Kafka has run since. State saved by versions without epochs counts as epoch 0.
     pub(crate) ours_since: i32,
 }
 
 impl Epochs {
-    /// Of a node that others decide for. What was noted before Apache Kafka ran is gone by then.
+    /// The epochs of a broker with remote controllers. By then, state saved before Apache Kafka ran has been
+    /// removed.
     pub(crate) fn of_member(is_ours: bool) -> Self {
         Self { current: 1, ours_since: i32::from(!is_ours) }
     }
 
-    /// Of a start on what lies here, for who only looks: what `quorum-state` holds, what the log adds up to, and its last epoch.
+    /// Computes the epochs of the next startup, for read-only tools. Takes the content of `quorum-state`, the
+    /// metadata image and the log's last epoch.
     pub(crate) fn of_next_start(
         file: Option<&[u8]>,
         image: &Image,
@@ -48,30 +50,31 @@ impl Epochs {
     }
 }
 
-/// What the log itself says of the last epoch.
+/// What the metadata log itself shows about its last epoch.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct KnownEpoch {
     pub(super) epoch: i32,
-    /// It was Millstream's, as far as the registration of this broker tells.
+    /// Whether Millstream ran in that epoch, according to this broker's registration.
     pub(super) is_ours: bool,
-    /// Otherwise the voters are those of the configuration, and Kafka's older form of the file is the right one.
+    /// Whether the log lists the voters. If not, the quorum is static and the file uses Kafka's older format.
     pub(super) names_voters: bool,
 }
 
-/// An epoch of the metadata log.
+/// The content of `quorum-state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct QuorumState {
     pub(super) epoch: i32,
-    /// Every epoch from this one on was Millstream's; 0 if all that matter were. Above `epoch`: this one was not.
+    /// Every epoch from this one on was Millstream's; 0 if all relevant ones were. Greater than `epoch` if
+    /// that epoch was not Millstream's.
     pub(super) ours_since: i32,
-    /// Who led in this epoch, if anybody is known to have.
+    /// The leader of this epoch, if known.
     pub(super) leader_id: Option<i32>,
-    /// 0 where the voters are those of the configuration, 1 where the log names them.
+    /// The file's format: 0 for a static quorum, 1 if the log lists the voters.
     version: i64,
 }
 
 impl QuorumState {
-    /// The last epoch that began, by the file and by the log.
+    /// Returns the latest epoch according to the file and the log.
     pub(super) async fn read(disk: &dyn Disk, known: KnownEpoch) -> Result<Self, Error> {
         let bytes = read_whole(disk, &path(), BYTES_MAX).await?;
         Self::parse(bytes.as_deref(), known).map_err(|damage| damage.at(&path()))
@@ -82,15 +85,15 @@ impl QuorumState {
         let fields: Map<String, Value> = match serde_json::from_slice(bytes) {
             Ok(fields) => fields,
             Err(error) => {
-                // What it would say is in the log, but for elections that nothing was written after.
-                tracing::warn!(path = path(), %error, "damaged; the metadata log itself tells its epoch");
+                // The log has the same information, except for elections after which nothing was written.
+                tracing::warn!(path = path(), %error, "the quorum-state file is corrupt; using the epoch of the metadata log instead");
                 return Ok(Self::of(known));
             }
         };
         Self::from_fields(&fields, known)
     }
 
-    /// Of a node that others decide for.
+    /// The state of a broker with remote controllers.
     pub(super) fn of_follower(epoch: i32) -> Self {
         Self { epoch, ours_since: 0, leader_id: None, version: VERSION_MAX }
     }
@@ -105,7 +108,7 @@ impl QuorumState {
         let epoch = |name: &str| number(name).and_then(|epoch| i32::try_from(epoch).ok());
         let version = number(VERSION).unwrap_or(VERSION_MAX);
         if !(0..=VERSION_MAX).contains(&version) {
-            return Err(Damage::new(0, format!("version {version} is of a newer Apache Kafka")));
+            return Err(Damage::new(0, format!("version {version} was written by a newer Apache Kafka")));
         }
         let noted = epoch(LEADER_EPOCH).unwrap_or(0);
         let ours_since = epoch(OURS_SINCE).filter(|_| known.epoch <= noted);
@@ -122,13 +125,14 @@ impl QuorumState {
         Self { epoch: self.epoch + 1, ..self }
     }
 
-    /// As Kafka leaves it when it is known who leads: `node_id`. The log's folder is made if need be.
+    /// Writes the file as Kafka would with `node_id` as the known leader. Creates the log's directory if
+    /// needed.
     pub(super) async fn write(&self, disk: &dyn Disk, node_id: i32) -> Result<(), Error> {
         disk.create_dir(METADATA_LOG).await.map_err(|error| Error::io(METADATA_LOG, error))?;
         disk.sync_dir("").await.map_err(|error| Error::io("", error))?;
         let text = self.to_json(node_id).to_string().into_bytes();
         match write_atomically(disk, &path(), text.clone()).await {
-            // No reason not to start: only a running broker can make room.
+            // A full disk must not prevent startup, because only a running broker can free space.
             Err(error) if error.is_full() => write_without_room(disk, text).await.map_err(|_| error),
             written => written,
         }
@@ -153,14 +157,15 @@ impl QuorumState {
     }
 }
 
-/// Writes into the block that the file has. It fits into a sector, which devices write as a whole.
+/// Overwrites the file in place, which needs no free space. The text fits into one sector, which devices
+/// write atomically.
 async fn write_without_room(disk: &dyn Disk, mut text: Vec<u8>) -> io::Result<()> {
     let file = match disk.open(&path(), Mode::Buffered).await {
-        // Data of a version that wrote none: the log itself tells its epoch.
+        // The data is from a version that wrote no such file; the epoch comes from the log.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         opened => opened?,
     };
-    // Nothing of a longer text may stay behind.
+    // Pad with spaces to overwrite all of a longer previous text.
     let before = usize::try_from(file.len().await?).unwrap_or(usize::MAX).min(SECTOR_BYTES);
     text.resize(text.len().max(before), b' ');
     file.write_at(0, text.into(), Sync::Durable, Class::Background).await
@@ -189,7 +194,7 @@ mod tests {
         Executor::new(1).block_on(async move { QuorumState::read(&disk, known).await })
     }
 
-    /// A start of ours: epoch and since when it is ours.
+    /// Simulates a Millstream startup. Returns its `epoch` and `millstream_since`.
     fn lead(disk: &MemoryDisk, known: KnownEpoch) -> (i32, i32) {
         let next = read(disk, known).unwrap().next();
         let theirs = disk.clone();
@@ -209,15 +214,15 @@ mod tests {
         let disk = MemoryDisk::new(1);
         assert_eq!(lead(&disk, NOTHING), (1, 1));
         assert_eq!(lead(&disk, known(1, true)), (2, 1));
-        // Killed before anything of epoch 2 was in the log.
+        // Killed before any record of epoch 2 reached the log.
         assert_eq!(lead(&disk, known(1, true)), (3, 1));
         let kafkas = r#"{"leaderId":1,"leaderEpoch":4,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}"#;
         disk.put(&path(), kafkas.as_bytes());
         assert_eq!(read(&disk, known(4, false)).unwrap().leader_id, Some(1));
         assert_eq!(lead(&disk, known(4, false)), (5, 5));
-        // Killed at once: still not ours before 5.
+        // Killed at once: epochs before 5 still do not count as Millstream's.
         assert_eq!(lead(&disk, known(4, false)), (6, 5));
-        // A log of somebody who wrote no such file.
+        // A log written by software that did not update the file.
         assert_eq!(lead(&disk, known(9, false)), (10, 10));
     }
 
@@ -247,7 +252,7 @@ mod tests {
         assert_eq!(written[VERSION], 0);
         assert_eq!(written["currentVoters"][0]["voterId"], 1);
         disk.put(&path(), b"");
-        assert_eq!(read(&disk, NOTHING).unwrap().epoch, 0, "a damaged one says nothing");
+        assert_eq!(read(&disk, NOTHING).unwrap().epoch, 0, "a corrupt file is ignored");
         disk.put(&path(), br#"{"data_version":2}"#);
         assert!(read(&disk, NOTHING).unwrap_err().to_string().contains("newer Apache Kafka"));
     }

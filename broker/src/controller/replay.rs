@@ -1,6 +1,7 @@
-//! The metadata as a start finds it: read, and not written to before [`Controller::lead`](super::Controller::lead).
+//! Replays the metadata at startup. Nothing is appended before
+//! [`Controller::become_leader`](super::Controller::become_leader).
 //!
-//! The newest whole snapshot first, then the log behind it, as Kafka does.
+//! Like Kafka, it reads the newest valid snapshot and then the log after it.
 
 use std::rc::Rc;
 
@@ -26,23 +27,23 @@ use crate::partition::cuts;
 use crate::partition::home::Home;
 use crate::partition::records::each_batch;
 
-/// Everything decided so far.
+/// All metadata committed by earlier runs.
 pub(crate) struct Replayed {
     pub(super) disk: Rc<dyn Disk>,
     pub(super) log: Rc<Log>,
     pub(super) machine: Metadata,
     pub(super) records: Vec<(i64, MetadataRecord)>,
     pub(super) quorum: Quorum,
-    /// What a new cluster is to begin with; none if it has.
+    /// The records that bootstrap a new cluster; empty for an existing one.
     pub(super) first: Vec<MetadataRecord>,
-    /// The last one that began.
+    /// The latest epoch.
     pub(super) term: QuorumState,
     pub(super) newest: Newest,
 }
 
 impl Replayed {
-    /// Opens the metadata log that lies in a data directory, if one does, and reads it. No catalogue is asked: Apache
-    /// Kafka may have run since it was written, and this log is small.
+    /// Opens and reads the metadata log in a log directory. The catalogue is not consulted: Apache Kafka may
+    /// have run since it was written, and this log is small.
     pub(crate) async fn read(home: &Home, node: &Node) -> Result<Self, ControllerError> {
         let disk = home.disk.clone();
         let folder = Folder::look(&*disk).await?;
@@ -78,7 +79,8 @@ impl Replayed {
     }
 }
 
-/// Below it nothing can be written. A newer one than this version knows is refused as soon as it is read.
+/// Whether `metadata.version` is new enough to be written. A version that is too new is rejected as soon as
+/// it is read.
 fn has_version(image: &Image) -> bool {
     image.feature(METADATA_VERSION) >= METADATA_VERSION_MIN
 }
@@ -87,7 +89,7 @@ fn fresh() -> Vec<MetadataRecord> {
     bootstrap::records(FEATURES)
 }
 
-/// What is read so far.
+/// The metadata read so far.
 pub(super) struct Contents {
     pub(super) snapshot: Option<SnapshotId>,
     pub(super) torn: Vec<SnapshotId>,
@@ -98,7 +100,8 @@ pub(super) struct Contents {
 }
 
 impl Contents {
-    /// Refuses a history with a hole: a log that begins where no snapshot reaches.
+    /// Loads the newest valid snapshot. Fails if there is a gap between the snapshots and the start of the
+    /// log.
     pub(super) async fn newest_snapshot(
         disk: &dyn Disk,
         folder: &Folder,
@@ -112,7 +115,7 @@ impl Contents {
             match found.read_snapshot(disk, id).await {
                 Ok(()) => return Ok(Self { torn, ..found }),
                 Err(error @ ControllerError::Torn { .. }) => {
-                    tracing::warn!(%error, "an older snapshot of the metadata has to do");
+                    tracing::warn!(%error, "skipping an unreadable metadata snapshot; trying an older one");
                     damaged.push(error.to_string());
                     torn.push(id);
                 }
@@ -193,7 +196,7 @@ pub(super) async fn open(
     if follows(&log, snapshot).await? {
         return Ok(log);
     }
-    // Kafka: a follower that had got a snapshot, and died before it dropped the log that this replaces.
+    // Kafka: a follower fetched a snapshot and crashed before dropping the log that it replaces.
     drop(log);
     remove_segments(&*home.disk).await?;
     let offset = snapshot.offset;
@@ -207,7 +210,7 @@ pub(super) async fn open(
     Ok(open(Some(known)).await?)
 }
 
-/// Whether the log goes on where the snapshot ends. The epoch of the last record that both have tells.
+/// Whether the log continues the snapshot, based on the epoch of the last record that both cover.
 async fn follows(log: &Rc<Log>, SnapshotId { epoch, offset }: SnapshotId) -> Result<bool, ControllerError> {
     let mut last = epoch;
     let each = async |batch: &BatchView<'_>| {
@@ -230,9 +233,9 @@ async fn remove_segments(disk: &dyn Disk) -> Result<(), Error> {
     disk.sync_dir(METADATA_LOG).await.map_err(failed)
 }
 
-/// What a directory that was formatted and never started says of its cluster: features, users, who may vote.
+/// The bootstrap metadata of a directory that was formatted but never started: features, users and voters.
 struct Formatted {
-    /// None: as Kafka's release would by itself.
+    /// Empty if the defaults of Kafka's release apply.
     records: Vec<MetadataRecord>,
     quorum: Quorum,
 }
@@ -247,7 +250,7 @@ impl Formatted {
         }
         let (mut told, mut image) = (Vec::new(), Image::new(""));
         let mut history = History::new(|record, at| {
-            // Nobody has looked at these yet.
+            // These records have not been validated yet.
             image.apply(&record, at)?;
             told.push(record);
             Ok(())
@@ -255,7 +258,7 @@ impl Formatted {
         if has_first {
             history.snapshot(disk, FIRST).await?;
         }
-        // Kafka: 4.3 and older tell it in a file of its own.
+        // Kafka: 4.3 and older store the bootstrap records in a separate file.
         if has_bootstrap && history.records == 0 {
             history.file(disk, BOOTSTRAP, -1).await?;
         }
@@ -268,5 +271,5 @@ impl Formatted {
     }
 }
 
-/// Beside `meta.properties`: what `kafka-storage format` was told of features and users.
+/// The file next to `meta.properties` with the features and users passed to `kafka-storage format`.
 const BOOTSTRAP: &str = "bootstrap.checkpoint";

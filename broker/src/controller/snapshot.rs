@@ -1,19 +1,19 @@
-//! Snapshots of the metadata, Kafka's `<offset>-<epoch>.checkpoint` beside its log: all that the records below an
-//! offset add up to.
+//! Metadata snapshots: Kafka's `<offset>-<epoch>.checkpoint` files next to the metadata log. Each holds the
+//! state that results from all records below its offset.
 
 use storage::Error;
 use storage::disk::Disk;
 use storage::format::{Fate, METADATA_LOG, SegmentFile, parse_segment_file_name};
 
-/// Up to where a snapshot reaches, and the epoch of the last record in it. The newest is the greatest.
+/// A snapshot's end offset and the epoch of its last record. Newer snapshots compare greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SnapshotId {
     pub(crate) epoch: i32,
-    /// The first that it does not cover.
+    /// The first offset that the snapshot does not cover.
     pub(crate) offset: i64,
 }
 
-/// Kafka's first one holds no history: it says what a new cluster is to begin with.
+/// The id of Kafka's bootstrap snapshot, which holds the initial records of a new cluster instead of history.
 pub(crate) const FIRST: SnapshotId = SnapshotId { epoch: 0, offset: 0 };
 
 impl SnapshotId {
@@ -21,7 +21,8 @@ impl SnapshotId {
         format!("{METADATA_LOG}/{:020}-{:010}{SUFFIX}", self.offset, self.epoch)
     }
 
-    /// While it is being written; Kafka removes what it finds under such a name, as we do.
+    /// The path while the snapshot is being written. Kafka and Millstream both delete leftover files with
+    /// this name.
     pub(super) fn unfinished_path(self) -> String {
         self.path() + UNFINISHED
     }
@@ -37,7 +38,7 @@ impl SnapshotId {
     }
 }
 
-/// A snapshot as a file.
+/// A snapshot file.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Snapshot {
     pub(super) id: SnapshotId,
@@ -45,17 +46,18 @@ pub(super) struct Snapshot {
     pub(super) modified_ms: i64,
 }
 
-/// What lies in the metadata log's folder.
+/// The contents of the metadata log's directory.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Folder {
     /// Oldest first.
     pub(super) snapshots: Vec<Snapshot>,
-    /// None without a segment.
+    /// The base offset of the first segment; `None` if there is no segment.
     pub(super) log_begins_at: Option<i64>,
 }
 
 impl Folder {
-    /// Changes nothing. What Kafka had not finished writing, or was about to remove, does not count.
+    /// Lists the directory without changing it. Ignores files that Kafka was still writing or was about to
+    /// delete.
     pub(super) async fn look(disk: &dyn Disk) -> Result<Self, Error> {
         let mut found = Self::default();
         let entries = match disk.list(METADATA_LOG).await {
@@ -75,7 +77,7 @@ impl Folder {
     }
 }
 
-/// Removes what was being written, or removed, when an earlier run or Kafka ended.
+/// Removes snapshots that were being written or deleted when an earlier run, or Kafka, stopped.
 pub(super) async fn remove_unfinished(disk: &dyn Disk) -> Result<(), Error> {
     for entry in disk.list(METADATA_LOG).await.map_err(|error| Error::io(METADATA_LOG, error))? {
         let name = entry.name.strip_suffix(UNFINISHED).or_else(|| entry.name.strip_suffix(DELETED));
@@ -116,7 +118,7 @@ mod tests {
         let found = Executor::new(1).block_on(async move { Folder::look(&disk).await.unwrap() });
         let id = |epoch, offset| SnapshotId { epoch, offset };
         let ids: Vec<_> = found.snapshots.iter().map(|snapshot| snapshot.id).collect();
-        assert_eq!(ids, [id(1, 62), id(2, 40)], "a later epoch counts more than a higher offset");
+        assert_eq!(ids, [id(1, 62), id(2, 40)], "the epoch takes precedence over the offset");
         assert_eq!(found.log_begins_at, Some(40));
         assert_eq!(id(1, 62).path(), "__cluster_metadata-0/00000000000000000062-0000000001.checkpoint");
     }

@@ -1,7 +1,9 @@
-//! Keeps the metadata short by Kafka's rules: snapshots are taken, and what they stand for is removed.
+//! Bounds the size of the metadata log by Kafka's rules: takes snapshots and deletes the segments that they
+//! cover.
 //!
-//! A snapshot is made of what a start would read: the last one and the log behind it. So it is of one moment though
-//! commands go on being decided, and nobody waits for it: it is read and written in small steps.
+//! A snapshot is built from what a startup would read: the previous snapshot and the log after it. It is
+//! therefore consistent even though commands continue to be decided. It is read and written in small steps,
+//! so nothing waits for it.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -25,26 +27,26 @@ use crate::config::metadata_log::MetadataLog;
 use crate::partition::late;
 use crate::partition::records::STEP_NS;
 
-/// What is new since the last snapshot, and when the next is due.
+/// Tracks the log's growth since the last snapshot and when the next snapshot is due.
 pub(super) struct Upkeep {
     disk: Rc<dyn Disk>,
     log: Rc<Log>,
     rules: MetadataLog,
-    /// The newest whole one.
+    /// The newest valid snapshot.
     last: Cell<Option<SnapshotId>>,
-    /// Of the log behind it.
+    /// The size of the log after that snapshot.
     new_bytes: Cell<u64>,
     since_ns: Cell<u64>,
-    /// When it was last asked whether something may go.
+    /// When retention was last checked.
     looked_ns: Cell<Option<u64>>,
 }
 
-/// The newest snapshot that a start found.
+/// The newest valid snapshot found at startup.
 pub(super) struct Newest {
     pub(super) id: Option<SnapshotId>,
-    /// Newer ones that are not whole.
+    /// Newer snapshots that are incomplete or corrupt.
     pub(super) torn: Vec<SnapshotId>,
-    /// Of the log behind it.
+    /// The size of the log after the snapshot.
     pub(super) new_bytes: u64,
 }
 
@@ -74,7 +76,7 @@ impl Upkeep {
         self.last.get()
     }
 
-    /// One came from elsewhere, and the log goes on behind it.
+    /// Records a snapshot fetched from the controller; the log continues after it.
     pub(super) fn note_snapshot(&self, id: SnapshotId) {
         self.last.set(Some(id));
         self.new_bytes.set(0);
@@ -93,7 +95,7 @@ impl Upkeep {
 }
 
 impl Controller {
-    /// Runs as long as the controller does.
+    /// Spawns the maintenance task, which runs as long as the controller exists.
     pub(crate) fn start_upkeep(self: &Rc<Self>) {
         let this = Rc::downgrade(self);
         host().spawn(
@@ -102,7 +104,8 @@ impl Controller {
                 while let Some(controller) = this.upgrade()
                     && controller.log.fenced().is_none()
                 {
-                    // Order: what the records before it removed is out of the way. A start hears only of removals behind a snapshot.
+                    // Order: taking the lock waits until the topics that earlier records deleted are removed.
+                    // A startup only sees deletions that come after the snapshot.
                     let settled = async || {
                         let _turn = controller.turn().await;
                         controller.log.durable_offset()
@@ -117,12 +120,13 @@ impl Controller {
 }
 
 impl Upkeep {
-    /// Does what is due. `settled`: up to where a snapshot may reach now.
+    /// Runs the maintenance that is due. `snapshot_offset` returns the highest offset that a snapshot may
+    /// cover now.
     pub(super) async fn look(&self, settled: impl AsyncFn() -> i64) {
         if let Err(error) = self.tend(settled).await
             && self.log.fenced().is_none()
         {
-            tracing::warn!(%error, "no snapshot of the metadata; the log stays as long as it is");
+            tracing::warn!(%error, "failed to snapshot or trim the metadata log; it keeps growing until a retry succeeds");
             host().sleep(RETRY_AFTER).await;
         }
     }
@@ -132,7 +136,7 @@ impl Upkeep {
             let (last, new_bytes, offset) = (self.last.get(), self.new_bytes.get(), settled().await);
             if last.is_none_or(|last| last.offset < offset) {
                 let id = self.take_snapshot(offset).await?;
-                // A newer one may have been fetched meanwhile.
+                // A newer snapshot may have been fetched meanwhile.
                 if self.last.get() == last {
                     self.last.set(Some(id));
                     self.new_bytes.set(self.new_bytes.get() - new_bytes);
@@ -169,17 +173,17 @@ impl Upkeep {
         };
         remove_unfinished(disk).await?;
         let written = write(disk, id, &image, &quorum, last_timestamp_ms).await;
-        // To free all of it takes as long as many steps do.
+        // Dropping a large image is slow, so a helper thread does it.
         host().offload(Box::new(move || drop(image))).await;
         if written.is_err() {
-            // It may be what fills the disk.
+            // The partial file may be what filled the disk.
             remove_unfinished(disk).await?;
         }
         written.map(|()| id)
     }
 
-    /// The log's head, and snapshots, as long as there is too much or they are too old. One snapshot always stays, and the
-    /// log from there on.
+    /// Deletes old snapshots and segments that exceed the retention size or age. The newest snapshot and the
+    /// log after it always stay.
     async fn remove_old(&self) -> Result<(), ControllerError> {
         let now_ms = host().wall_ms();
         let folder = Folder::look(&*self.disk).await?;
@@ -191,7 +195,7 @@ impl Upkeep {
             if !is_large && self.rules.retention_ms.is_none_or(|retention_ms| age_ms <= retention_ms) {
                 break;
             }
-            // Order: what follows on the next snapshot stays, so that there never is a hole.
+            // Order: the log after the next snapshot stays, so there is never a gap.
             self.log.delete_before(next.id.offset, now_ms)?;
             let path = oldest.id.path();
             self.disk.remove(&path).await.map_err(|error| Error::io(&path, error))?;
@@ -206,7 +210,8 @@ impl Upkeep {
     }
 }
 
-/// Under a name of its own first: what has the right name is whole.
+/// Writes a snapshot under a temporary name and renames it, so that a file with the final name is always
+/// complete.
 async fn write(
     disk: &dyn Disk,
     id: SnapshotId,
@@ -279,7 +284,7 @@ impl Writer {
     }
 }
 
-const SMALL: &str = "a batch is written long before it is full";
+const SMALL: &str = "batches are written long before they are full";
 const BATCH_BYTES: usize = 64 << 10;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const REMOVE_EVERY: Duration = Duration::from_secs(60);

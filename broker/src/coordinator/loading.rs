@@ -1,4 +1,4 @@
-//! Reads a machine from its log.
+//! Loads a coordinator's state machine from its log.
 
 use std::rc::Rc;
 
@@ -11,19 +11,19 @@ use storage::log::{AppendError, Log};
 use super::{Coordinator, NotWritten, RETRY, Ready, State};
 use crate::partition::records::{Found, Placed, ReadError, each_record};
 
-/// Why a partition's machine does not run.
+/// Why a coordinator failed to load.
 #[derive(Debug, thiserror::Error)]
 enum LoadError<D: std::error::Error> {
     #[error("{0}")]
     Read(#[from] ReadError),
-    #[error("record at offset {offset}: {why}")]
+    #[error("invalid record at offset {offset}: {why}")]
     Record { offset: i64, why: D },
     #[error("{0}")]
     Append(#[from] NotWritten),
 }
 
 impl<D: std::error::Error> LoadError<D> {
-    /// Such as a disk without room.
+    /// Whether the error is transient, such as a full disk.
     fn passes(&self) -> bool {
         match self {
             Self::Read(ReadError::Log(error))
@@ -34,7 +34,7 @@ impl<D: std::error::Error> LoadError<D> {
 }
 
 impl<M: Machine + 'static> Coordinator<M> {
-    /// In the background; what is asked meanwhile waits.
+    /// Loads the log in the background. Requests wait meanwhile.
     pub(super) fn load(self: &Rc<Self>) {
         let this = self.clone();
         host().spawn(
@@ -44,7 +44,7 @@ impl<M: Machine + 'static> Coordinator<M> {
                 match this.read().await {
                     Ok(ready) => {
                         let took_ms = (host().now_ns() - began_ns) / 1_000_000;
-                        tracing::debug!(partition = %this.partition.dir(), took_ms, "{} are read", M::SUBJECT);
+                        tracing::debug!(partition = %this.partition.dir(), took_ms, "loaded {}", M::SUBJECT);
                         this.loaded(ready);
                     }
                     Err(_) if this.is_closed() => {}
@@ -56,7 +56,7 @@ impl<M: Machine + 'static> Coordinator<M> {
                         if let LoadError::Read(ReadError::Log(error)) = &error {
                             this.partition.repair_if_damaged(error);
                         }
-                        tracing::error!(partition = %this.partition.dir(), %error, "{} cannot be read; they are not served", M::SUBJECT);
+                        tracing::error!(partition = %this.partition.dir(), %error, "{} cannot be read from the coordinator's log; they are not served", M::SUBJECT);
                         this.close();
                     }
                 }
@@ -66,7 +66,8 @@ impl<M: Machine + 'static> Coordinator<M> {
 
     async fn read(self: &Rc<Self>) -> Result<Ready<M>, LoadError<M::Damage>> {
         let log = self.partition.opened().await.map_err(ReadError::Log)?;
-        // Order: only what is durable is read, and who followed until just now has more. If it fails, it is not there.
+        // Order: only durable records are read, and a replica that was a follower until now may have more.
+        // Records whose write fails are not in the log.
         let _ = log.durable(log.end_offset()).await;
         let mut machine = M::new(self.settings.clone());
         let high_watermark = self.partition.high_watermark(&log);
@@ -79,14 +80,15 @@ impl<M: Machine + 'static> Coordinator<M> {
             }
         })
         .await?;
-        // Others may have led meanwhile, and this broker may lead again: what was read is no ground to write on.
+        // Leadership was lost, and may have returned after another leader's writes, so the loaded state is
+        // not safe to build on.
         if self.is_closed() {
-            return Err(ReadError::Log(Error::Fenced("it was given up".to_owned())).into());
+            return Err(ReadError::Log(Error::Fenced("the coordinator was closed while loading".to_owned())).into());
         }
         self.begin(machine, log)
     }
 
-    /// What was read counts from now on.
+    /// Activates the loaded state machine and writes the records that it produces on load.
     fn begin(&self, mut machine: M, log: Rc<Log>) -> Result<Ready<M>, LoadError<M::Damage>> {
         let now = self.now(&log);
         let records = machine.loaded(&self.image.borrow(), now).records;
@@ -105,7 +107,7 @@ impl<M: Machine + 'static> Coordinator<M> {
                 self.wake_at(deadline, now);
                 waiting.into_iter().for_each(|ask| ask());
             }
-            // Closed meanwhile.
+            // The coordinator was closed meanwhile.
             closed => _ = self.state.replace(closed),
         }
     }

@@ -1,17 +1,18 @@
-//! The clock that members are timed by. It stands still while the log does.
+//! The clock for group members' timeouts. It pauses while the log is stalled.
 //!
-//! An answer goes out when all is durable that it rests on. While the disk takes its time, members that were heard of get
-//! no answer, and those who wait for one to go on (for a place in the group, for an assignment) cannot be heard of; once
-//! they could, their sessions would be over. So the time of a stall is no time.
+//! A response is sent only when everything it depends on is durable. While the disk stalls, members get no
+//! responses, and those that need one to continue (to join, or to get an assignment) cannot send heartbeats.
+//! Their sessions would have expired by the end of the stall, so stalled time is not counted.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
 use cluster::machine::Uptime;
 
-/// So long an answer may wait for the disk before time stands still. Sessions last seconds, flushes milliseconds.
+/// How long a response may wait for the disk before the clock pauses. Sessions last seconds, and fsyncs
+/// milliseconds.
 const STALL_MS: i64 = 1_000;
-/// Answers that begin to wait this soon after another are counted as one.
+/// Waits that start within this time of each other are tracked as one.
 const TOGETHER_MS: i64 = 100;
 
 #[derive(Debug, Default)]
@@ -32,8 +33,9 @@ struct Wait {
 }
 
 impl MemberClock {
-    /// An answer waits until the log is durable up to there. Whoever gives it looks at the clock and then says so, and
-    /// says so too if it is not to be given any more.
+    /// Registers a response that waits for the log to be durable up to `end_offset`, and returns the wait's
+    /// id. The caller reads the clock and then calls `end_wait` when it sends the response, and also calls
+    /// `end_wait` if it abandons it.
     pub(super) fn begin_wait(&self, end_offset: i64, now_ms: i64) -> u64 {
         let mut waits = self.waits.borrow_mut();
         if let Some(last) = waits.back_mut().filter(|last| now_ms - last.since_ms < TOGETHER_MS) {
@@ -56,7 +58,7 @@ impl MemberClock {
         }
     }
 
-    /// `now_ms` ascends.
+    /// Returns the uptime without stalls. `now_ms` must not decrease between calls.
     pub(super) fn at(&self, now_ms: i64, durable_offset: i64) -> Uptime {
         let mut waits = self.waits.borrow_mut();
         if let Some(oldest) = waits.front() {
@@ -82,7 +84,7 @@ mod tests {
         let clock = MemberClock::default();
         for now_ms in 0..5_000 {
             clock.begin_wait(now_ms + 1, now_ms);
-            // Durable half a second later.
+            // Each write becomes durable half a second later.
             assert_eq!(clock.at(now_ms, now_ms - 500), Uptime(now_ms));
         }
         assert_eq!(clock.at(60_000, 5_000), Uptime(5_000 + STALL_MS - 500 - TOGETHER_MS));
@@ -94,7 +96,7 @@ mod tests {
         let clock = MemberClock::default();
         clock.begin_wait(10, 100);
         clock.begin_wait(11, 2_000);
-        // Whether it is looked at meanwhile makes no difference.
+        // Reading the clock during the stall makes no difference.
         assert_eq!(clock.at(900, 9), Uptime(900));
         assert_eq!(clock.at(4_000, 9), Uptime(1_100));
         assert_eq!(clock.at(13_100, 11), Uptime(1_100));

@@ -1,4 +1,5 @@
-//! A machine with its log: what it decided is appended and applied, and it hears what is not replicated yet.
+//! A loaded state machine with its log. Appends and applies decided records, and reports to the state machine
+//! which writes are not replicated yet.
 
 use std::rc::Rc;
 
@@ -15,20 +16,20 @@ use crate::partition::transactions::Marker;
 pub(super) struct Ready<M> {
     pub(super) machine: M,
     pub(super) log: Rc<Log>,
-    /// The end of the last write made while the partition had no other replica. Such writes take one flush, so the
-    /// machine does not track them and every answer waits for them.
+    /// The end offset of the last write made while the partition had no other replica. Such writes need only
+    /// one fsync, so the state machine does not track them and every response waits for them.
     untracked_end: i64,
 }
 
-/// Why what was decided is not in the log.
+/// Why decided records could not be written to the log.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum NotWritten {
     #[error("{0}")]
     Log(#[from] AppendError),
     #[error("{0}")]
     Lost(#[from] Error),
-    /// Machines let nothing so large or so long come to this; it must not end the broker.
-    #[error("a record has no form: {0}")]
+    /// The state machines' size limits should prevent this, but it must not crash the broker.
+    #[error("failed to encode a record: {0}")]
     Record(#[from] EncodeError),
     #[error("{0}")]
     Batch(#[from] BatchFull),
@@ -39,19 +40,19 @@ impl<M: Machine> Ready<M> {
         Self { machine, log, untracked_end: 0 }
     }
 
-    /// The high watermark at which the answers to a command are safe, if it leaves no records.
+    /// Returns the high watermark at which it is safe to respond to a command that writes no records.
     pub(super) fn depends_on(&mut self, partition: &Partition, command: &M::Command) -> i64 {
         self.machine.note_high_watermark(partition.high_watermark(&self.log));
         let tracked = self.machine.depends_on(command);
         tracked.map_or_else(|| self.log.end_offset(), |offset| offset.max(self.untracked_end))
     }
 
-    /// Whether the log knows a newer epoch of a producer.
+    /// Whether the log has seen a newer epoch of the producer.
     pub(super) fn is_replaced(&self, producer: ProducerEpoch) -> bool {
         self.log.producers().get(producer.producer_id).is_some_and(|known| known.epoch > producer.epoch)
     }
 
-    /// Appends records as one batch, so that all are kept or none, and applies them.
+    /// Appends records as one atomic batch and applies them.
     pub(super) fn write(
         &mut self,
         partition: &Rc<Partition>,
@@ -86,7 +87,7 @@ impl<M: Machine> Ready<M> {
         Ok(())
     }
 
-    /// Applies a marker that was just appended.
+    /// Applies a transaction marker that was just appended.
     pub(super) fn end_transaction(&mut self, partition: &Partition, marker: &Marker) {
         let producer_id = marker.producer.producer_id;
         self.note(partition, Change::Marker { producer_id });

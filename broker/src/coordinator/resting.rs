@@ -1,4 +1,4 @@
-//! A machine rests while its log moves to another data directory: clients wait, and notice nothing else.
+//! Pauses a coordinator while its log moves to another log directory. Clients only notice a delay.
 
 use std::rc::Rc;
 
@@ -6,14 +6,15 @@ use cluster::machine::Machine;
 
 use super::{Coordinator, Ready, State};
 
-/// What is kept, and the end of the log that it follows from.
+/// The state kept during the pause, and the log end offset that it corresponds to.
 pub(super) struct Resting<M> {
     pub(super) ready: Ready<M>,
     end_offset: i64,
 }
 
 impl<M: Machine + 'static> Coordinator<M> {
-    /// From now on questions wait. False: the machine is being read, and what reads must not lose its log.
+    /// Queues requests from now on. Returns false while the coordinator is loading, because the loader still
+    /// needs the log.
     pub(crate) fn rest(&self) -> bool {
         let mut state = self.state.borrow_mut();
         match std::mem::replace(&mut *state, State::Closed) {
@@ -30,12 +31,12 @@ impl<M: Machine + 'static> Coordinator<M> {
         }
     }
 
-    /// The log is open again, wherever it is.
+    /// Resumes once the log is open again, in either directory.
     pub(crate) async fn go_on(self: &Rc<Self>) {
         let opened = self.partition.opened().await;
         let (resting, waiting) = match self.state.replace(State::Closed) {
             State::Resting(resting, waiting) => (*resting, waiting),
-            // Closed meanwhile.
+            // The coordinator was closed meanwhile.
             other => return drop(self.state.replace(other)),
         };
         *self.state.borrow_mut() = State::Loading(waiting);
@@ -45,7 +46,7 @@ impl<M: Machine + 'static> Coordinator<M> {
                 ready.log = log;
                 self.loaded(ready);
             }
-            // Something that was decided is not in it.
+            // The log lacks records that were already applied, so reload it.
             Ok(_) => {
                 self.end_generation();
                 self.load();

@@ -1,34 +1,34 @@
-//! What clients of a core have pushed of their own metrics.
+//! Metrics that the clients of one core have pushed (KIP-714).
 
 use std::sync::Arc;
 
 use super::Value;
 
-/// One core's clients at a moment.
+/// A snapshot of one core's client telemetry.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClientMetrics {
     pub(crate) instances: usize,
-    /// By client. Shared, for there may be much of it.
+    /// The series of each client. Shared instead of copied, because they can be large.
     pub(crate) pushed: Vec<Arc<[Series]>>,
-    /// Pushed, and not shown.
+    /// Data points that were pushed but are not exported.
     pub(crate) left_out: u64,
 }
 
 impl ClientMetrics {
     pub(crate) fn values(&self) -> [Value; 2] {
         [
-            Value::gauge("client_instances", "Clients that push their metrics", self.instances as u64),
-            Value::count("client_series_left_out", "Numbers that clients have pushed in vain", self.left_out),
+            Value::gauge("client_instances", "Client instances that push their metrics", self.instances as u64),
+            Value::count("client_series_left_out", "Data points pushed by clients that are not exported", self.left_out),
         ]
     }
 }
 
-/// A number that a client has pushed, as the metrics page shows it.
+/// A data point pushed by a client, formatted for `/metrics`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Series {
-    /// Ends with `_total` if it only grows.
+    /// Ends with `_total` for a counter.
     pub(crate) name: Box<str>,
-    /// All of them, ready to be written between the braces.
+    /// All labels, formatted to be written between the braces.
     pub(crate) labels: Box<str>,
     pub(crate) value: f64,
 }

@@ -15,7 +15,7 @@ impl CoordinatorMetrics {
         vec![
             Value::counter(
                 "transaction_markers_refused",
-                "Transaction markers that a partition refused",
+                "Transaction markers that a partition rejected",
                 &self.markers_refused,
             ),
             Value::counter(
@@ -25,7 +25,7 @@ impl CoordinatorMetrics {
             ),
             Value::counter(
                 "coordinator_writes_refused",
-                "Group and transaction requests refused because too few replicas were in sync",
+                "Group and transaction requests rejected because the ISR was too small",
                 &self.writes_refused,
             ),
             Value::counter(

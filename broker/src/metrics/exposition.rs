@@ -1,12 +1,13 @@
-//! What names and texts of others look like on the metrics page.
+//! Sanitizes client-supplied names and values for the Prometheus exposition format.
 
-/// A text as the value of a label.
+/// Escapes `text` for use as a label value.
 pub(crate) fn escaped(text: &str) -> String {
     text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
-/// A text as the name of a metric or a label: `org.apache.kafka.x` is `org_apache_kafka_x`. Empty if nothing of it can be said.
-/// Prometheus keeps names to itself that begin with two underscores.
+/// Converts `text` to a metric or label name: `org.apache.kafka.x` becomes `org_apache_kafka_x`. Empty if no
+/// valid character remains. Leading underscores are removed, because Prometheus reserves names that start
+/// with two.
 pub(crate) fn name(text: &str) -> String {
     let plain = |char: char| if char.is_ascii_alphanumeric() { char } else { '_' };
     let name: String = text.chars().map(plain).collect();

@@ -1,29 +1,30 @@
-//! What a core's groups are like, and what they have committed.
+//! Metrics of the groups that one core coordinates, and their committed offsets.
 
 use std::collections::BTreeMap;
 
 use cluster::groups::{Counts, Groups};
 
-/// So many committed offsets of a core are shown with their lag; who keeps more asks for them by API.
+/// Most committed offsets per core that are exported with their lag. Further ones are available only through
+/// the Kafka API.
 const SHOWN_MAX: usize = 10_000;
 
-/// One core's groups at a moment.
+/// A snapshot of one core's groups.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GroupMetrics {
-    /// By type and state, as ListGroups names them.
+    /// Group counts by type and state, named as in ListGroups.
     pub(crate) groups: BTreeMap<(&'static str, &'static str), usize>,
     pub(crate) members: usize,
     pub(crate) offsets: usize,
     pub(crate) rebalances: u64,
     pub(crate) offsets_expired: u64,
     pub(crate) committed: Vec<Committed>,
-    /// Partitions of groups that are still read.
+    /// `__consumer_offsets` partitions that are still loading.
     pub(crate) loading: usize,
-    /// Requests that wait for other members, or for the clock.
+    /// Requests that wait for other members or for a timeout.
     pub(crate) parked: usize,
 }
 
-/// Where a group goes on reading.
+/// A group's committed offset for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Committed {
     pub(crate) group: Box<str>,
@@ -33,7 +34,7 @@ pub(crate) struct Committed {
 }
 
 impl GroupMetrics {
-    /// Adds those of one coordinator.
+    /// Adds the groups of one coordinator.
     pub(crate) fn add(&mut self, groups: &Groups) {
         let Counts { groups: by_state, members, offsets, tally } = groups.counts();
         for (kind, count) in by_state {

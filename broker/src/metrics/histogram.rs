@@ -1,9 +1,9 @@
-//! A log-linear histogram: four steps for each power of two, so within 25 % of the truth, in 2 KiB.
+//! A log-linear histogram with four buckets per power of two. It is accurate to 25 % and takes 2 KiB.
 
 const STEPS: usize = 4;
 const BUCKETS: usize = 64 * STEPS;
 
-/// Counts by magnitude. Allocates with its first value.
+/// Counts values per bucket. Allocates when the first value is recorded.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Histogram {
     counts: Vec<u64>,
@@ -29,7 +29,7 @@ impl Histogram {
         self.sum
     }
 
-    /// How many values are at most `bound`, counting a bucket when all of it is.
+    /// The number of values in buckets whose upper bound is at most `bound`.
     pub(crate) fn at_most(&self, bound: u64) -> u64 {
         self.counts
             .iter()

@@ -1,4 +1,4 @@
-//! Counters of SASL and HTTP logins.
+//! Counters of SASL and HTTP authentication.
 
 mod refusal_log;
 
@@ -15,7 +15,8 @@ pub(crate) struct LoginMetrics {
 }
 
 impl LoginMetrics {
-    /// Counts a refusal. If it is also to be logged, the number of like ones that were not.
+    /// Counts a failed authentication. Returns `Some` if it should be logged, with the number of similar
+    /// failures suppressed.
     pub(crate) fn count_refusal(&self, client: IpAddr, cause: &str, now_ns: u64) -> Option<u64> {
         self.refused.add(1);
         self.refusal_log.admit(client, cause, now_ns)
@@ -23,10 +24,10 @@ impl LoginMetrics {
 
     pub(super) fn values(&self) -> Vec<Value> {
         vec![
-            Value::counter("logins_refused", "Logins that were refused or omitted", &self.refused),
+            Value::counter("logins_refused", "Authentications that failed or that a client skipped", &self.refused),
             Value::counter(
                 "jwks_fetch_failures",
-                "Fetches of an identity provider's keys that failed",
+                "Failed fetches of an identity provider's keys (JWKS)",
                 &self.jwks_failures,
             ),
         ]

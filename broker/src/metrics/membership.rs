@@ -1,4 +1,4 @@
-//! Metrics of this broker's standing with the controllers.
+//! Metrics of this broker's cluster membership: heartbeats, metadata fetches and fencing.
 
 use std::cell::Cell;
 
@@ -21,12 +21,12 @@ impl MembershipMetrics {
         vec![
             Value::counter(
                 "broker_heartbeat_failures",
-                "Broker heartbeats that failed or were refused",
+                "Broker heartbeats that failed or were rejected",
                 &self.heartbeat_failures,
             ),
             Value::counter(
                 "metadata_fetch_failures",
-                "Fetches of the metadata log that failed or were refused",
+                "Fetches of the metadata log that failed or were rejected",
                 &self.metadata_fetch_failures,
             ),
             Value::gauge(

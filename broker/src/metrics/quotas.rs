@@ -1,16 +1,16 @@
-//! Who had to wait because of a quota, and for how long.
+//! Which clients were throttled by a quota, and for how long.
 
 use std::collections::BTreeMap;
 
 use cluster::quota::{Holder, QuotaType};
 
-/// So many holders of a core are shown by name; the others together.
+/// Most quota entities per core that get their own series; further ones are aggregated.
 const SHOWN_MAX: usize = 1000;
 
-/// One core's clients since its start.
+/// Throttling on one core since startup.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct QuotaMetrics {
-    /// Under no name: those who are too many.
+    /// Entities beyond `EXPORTED_MAX` are aggregated under an empty user and client id.
     pub(crate) throttled: BTreeMap<(QuotaType, Holder), Throttled>,
 }
 

@@ -22,24 +22,24 @@ impl ReplicationMetrics {
         vec![
             Value::counter(
                 "replica_fetch_failures",
-                "Replica fetches that failed, as a whole or for one partition",
+                "Replica fetches that failed, entirely or for one partition",
                 &self.fetch_failures,
             ),
             Value::gauge(
                 "stuck_replicas",
-                "Replicas on this broker whose fetches keep failing, or that are damaged and not yet replaced",
+                "Replicas on this broker whose fetches keep failing, or that are corrupt and not yet replaced",
                 self.stuck_replicas.get(),
             ),
-            Value::counter("replica_repairs", "Damaged replicas given up to be fetched again", &self.repairs),
-            Value::counter("isr_shrinks", "Times the ISR of a partition led here shrank", &self.isr_shrinks),
+            Value::counter("replica_repairs", "Corrupt replicas discarded to be fetched again", &self.repairs),
+            Value::counter("isr_shrinks", "ISR shrinks of partitions that this broker leads", &self.isr_shrinks),
             Value::counter(
                 "isr_expansions",
-                "Times the ISR of a partition led here expanded",
+                "ISR expansions of partitions that this broker leads",
                 &self.isr_expansions,
             ),
             Value::counter(
                 "isr_update_failures",
-                "ISR changes that the controller refused or did not respond to",
+                "ISR changes that the controller rejected or did not respond to",
                 &self.isr_update_failures,
             ),
         ]

@@ -1,4 +1,5 @@
-//! One client: read frames, call the handler, answer in order. Lives on one core, as one task that reads and writes.
+//! Serves one client connection: reads frames, calls the handlers and writes the responses in order. A single
+//! task on one core both reads and writes.
 
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
@@ -20,22 +21,22 @@ use crate::shard::Shard;
 use crate::shard::connections::Connection;
 use crate::transport::tls::Session;
 
-/// How long a client that sends no more may wait for an answer that is not ready.
+/// How long a pending response is awaited after the client has stopped sending.
 const LAST_ANSWER_MAX: Duration = Duration::from_secs(5);
-/// How often a client of which nothing is read is looked after.
+/// How often a connection that is not being read is checked for disconnection or shutdown.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Responses up to these limits are first offered to the socket directly, which needs no boxed future.
 const DIRECT_PARTS_MAX: usize = 32;
 const DIRECT_BYTES_MAX: usize = 64 << 10;
 
-/// A connection and its answers.
+/// A client connection and its queue of responses.
 pub(crate) struct Served {
     shard: Rc<Shard>,
     connection: Rc<Connection>,
-    /// Of the connection, on its core.
+    /// Identifies the connection on its core.
     number: u64,
     replies: Replies,
-    /// An answer is on its way into the socket.
+    /// True while a socket write is in progress.
     is_sending: Cell<bool>,
 }
 
@@ -45,11 +46,11 @@ impl Served {
         Self { shard, connection, number, replies: Replies::default(), is_sending: Cell::new(false) }
     }
 
-    /// From the first byte to the last answer. `ended` hears when it is over: because the client is done, or because another
-    /// core is to go on with it.
+    /// Serves the connection from the first byte to the last response, then calls `on_end`: either the
+    /// connection has closed, or it migrates to another core.
     #[allow(
         clippy::manual_async_fn,
-        reason = "what an async function is given is in its future twice; there are thousands"
+        reason = "an async fn stores its arguments twice in its future, and there are thousands of connections"
     )]
     pub(crate) fn serve(
         self,
@@ -68,7 +69,8 @@ impl Served {
                         connection.caller.left_waiting.client_is_gone();
                         replies.end();
                     }
-                    // Order: after what may have brought an answer, of which it is not told.
+                    // Order: poll the writer after the reader, which may have queued a response without
+                    // waking it.
                     is_writing = is_writing && writing.as_mut().poll(context).is_pending();
                     read
                 })
@@ -88,8 +90,9 @@ impl Served {
         }
     }
 
-    /// Writes the last answers. A client that only listens from now on cannot be told from one that has left, and how long an
-    /// answer may take is often the client's own word: so nobody waits for long until there is something to write.
+    /// Writes the remaining responses after reading has stopped. A half-closed client is indistinguishable
+    /// from one that has gone, and clients often choose how long a response may take. So the connection is
+    /// closed if there is nothing to write for `LAST_RESPONSE_TIMEOUT`.
     async fn finish(&self, mut writing: Pin<&mut impl Future<Output = ()>>) {
         let connection = &self.connection;
         loop {
@@ -98,7 +101,7 @@ impl Served {
                 return;
             }
             if !self.is_sending.get() && connection.active_ns.get() == active_ns {
-                tracing::debug!(peer = %connection.caller.peer, "connection closed: its client left, or waits in vain");
+                tracing::debug!(peer = %connection.caller.peer, "connection closed: the client stopped sending and no response became ready");
                 return connection.conn.close();
             }
         }
@@ -134,7 +137,7 @@ impl Served {
         }
     }
 
-    /// Waits until another request may be handled; false if none will be.
+    /// Waits until another request may be handled. Returns false if the connection has ended.
     async fn has_room(&self) -> bool {
         if self.connection.caller.account.muted_for().is_some() {
             Box::pin(self.until_unmuted()).await;
@@ -145,7 +148,7 @@ impl Served {
         !self.replies.has_ended()
     }
 
-    /// Who has taken more than its quota waits.
+    /// Waits until the client's throttle time has passed.
     async fn until_unmuted(&self) {
         while let Some(left) = self.connection.caller.account.muted_for()
             && !self.replies.has_ended()
@@ -155,7 +158,8 @@ impl Served {
         }
     }
 
-    /// Nothing is read meanwhile, so a client that leaves has to be looked for.
+    /// Waits for space in the response queue. The socket is not read meanwhile, so disconnection is detected
+    /// by polling.
     async fn until_room(&self) {
         let mut room = pin!(self.replies.until_room());
         while within(LOOK_EVERY, room.as_mut()).await.is_none() {
@@ -165,7 +169,7 @@ impl Served {
         }
     }
 
-    /// The core that should go on with the connection, if another one should.
+    /// Dispatches one request. Returns the core to which the connection should migrate, if any.
     fn handle(&self, frame: Bytes, follow: &mut Follow) -> Result<Option<usize>, End> {
         let Self { shard, connection, replies, .. } = self;
         let request_bytes = frame.len();
@@ -179,11 +183,11 @@ impl Served {
         if replies.push(reply, request_bytes, timing) { Ok(elsewhere) } else { Err(End::Refused) }
     }
 
-    /// The connection, once all its answers are out; None if it has to stay after all.
+    /// Releases the socket for migration once all responses are written. `None` if the connection must stay.
     async fn release(&self) -> Option<(Socket, Option<Session>)> {
-        // Nothing is read meanwhile, and nobody would see the client leave.
+        // Bound the wait: the socket is not read meanwhile, so a disconnect would go unnoticed.
         within(LOOK_EVERY, self.replies.all_out()).await?;
-        // Who has to wait does it here.
+        // A throttled connection stays on this core.
         let stays = self.replies.has_ended() || self.connection.caller.account.muted_for().is_some();
         if stays { None } else { self.connection.release().ok() }
     }
@@ -210,7 +214,7 @@ impl Served {
             replies.written(&batch);
             connection.under_way.set(replies.len());
             if let Err(error) = written {
-                tracing::debug!(peer = %connection.caller.peer, %error, "answers cannot be written");
+                tracing::debug!(peer = %connection.caller.peer, %error, "failed to write responses");
                 break;
             }
             let now_ns = host().now_ns();
@@ -226,7 +230,7 @@ impl Served {
     }
 }
 
-/// Writes what the socket takes without waiting, and removes that from `parts`.
+/// Writes as much as the socket accepts without blocking, and removes that from `parts`.
 fn write_directly(conn: &dyn Conn, parts: &mut Vec<Bytes>) -> io::Result<()> {
     if parts.len() > DIRECT_PARTS_MAX || parts.iter().map(Bytes::len).sum::<usize>() > DIRECT_BYTES_MAX {
         return Ok(());
@@ -247,7 +251,7 @@ fn remove_written(parts: &mut Vec<Bytes>, mut written: usize) {
     });
 }
 
-/// A connection that leaves for another core.
+/// A connection that migrates to another core.
 pub(crate) struct Departure {
     pub(crate) core: usize,
     pub(crate) socket: Socket,
@@ -255,7 +259,7 @@ pub(crate) struct Departure {
     pub(crate) follow: Follow,
 }
 
-/// Why reading stopped before the client was done.
+/// Why the broker stopped reading before the client closed the connection.
 #[derive(Debug, thiserror::Error)]
 enum End {
     #[error("{0}")]

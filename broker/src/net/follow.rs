@@ -1,16 +1,18 @@
-//! A connection goes to the core that it works for.
+//! Decides when a connection migrates to the core that does its work.
 //!
-//! Work for another core is a message to it, and one back. That costs next to nothing while both are busy, and two wake-ups while
-//! they are not: most of what the heartbeat of a group's member costs, or a producer's wait for each acknowledgement. So a
-//! connection whose requests come one at a time and each wake the same other core is served there from then on. Busy cores are
-//! not woken: among them nothing moves, and connections stay as they were dealt.
+//! Work for another core takes one message there and one back. That is nearly free while both cores are busy,
+//! but costs two wakeups while they sleep, which dominates a group heartbeat or a producer that waits for
+//! each acknowledgement. So a connection whose requests arrive one at a time and each wake the same other
+//! core migrates to that core. Busy cores need no wakeup, so under load connections stay where they were
+//! assigned.
 
 use crate::shard::mailbox::Asked;
 
-/// So many requests in a row have to wake the same core. Each move doubles it: a client that works for several cores in turn is
-/// soon left in peace.
+/// Consecutive requests that must wake the same core before the first migration. Each migration doubles the
+/// threshold, so a client that alternates between cores soon stops migrating.
 const IN_A_ROW: u32 = 4;
 
+/// Tracks how many consecutive requests of a connection woke the same other core.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Follow {
     enough: u32,
@@ -23,13 +25,13 @@ impl Follow {
         Self { enough: IN_A_ROW, core: 0, in_a_row: 0 }
     }
 
-    /// It came to a core's own listener: that core serves it.
+    /// For a connection to a core's own listener, which never migrates.
     pub(crate) fn stays() -> Self {
         Self { enough: u32::MAX, ..Self::new() }
     }
 
-    /// A request was handled; `alone`: no other of the connection was under way. The core that should serve the connection, if
-    /// that is another one.
+    /// Records which cores a request used. `is_only_request`: no other request of the connection was in
+    /// flight. Returns the core to which the connection should migrate, if any.
     pub(crate) fn after(&mut self, asked: Asked, alone: bool) -> Option<usize> {
         let Asked::Woken(core) = asked else {
             self.in_a_row = 0;
@@ -41,7 +43,7 @@ impl Follow {
         (self.in_a_row >= self.enough && self.enough < u32::MAX).then_some(core)
     }
 
-    /// As it begins where it went.
+    /// The initial state on the destination core, with a doubled threshold.
     pub(crate) fn moved(self) -> Self {
         Self { enough: self.enough.saturating_mul(2), ..Self::new() }
     }
@@ -71,7 +73,7 @@ mod tests {
             assert_eq!(follow.after(asked, true), None);
         }
         for _ in 0..20 {
-            assert_eq!(follow.after(Asked::Woken(1), false), None, "another request is under way");
+            assert_eq!(follow.after(Asked::Woken(1), false), None, "another request is in flight");
         }
         let mut stays = Follow::stays();
         assert_eq!(after_woken(&mut stays, &[1; 20]), [None; 20]);

@@ -1,4 +1,4 @@
-//! What a client has sent and nobody has handled: room for it, and frames cut off its front.
+//! A connection's read buffer, and splitting it into length-prefixed request frames.
 
 use std::io;
 use std::time::Duration;
@@ -8,34 +8,35 @@ use reactor::Conn;
 
 use crate::patience::within;
 
-/// Room for a read while the connection is quiet, and at most at once: what is reserved follows what
-/// came, never what a length announces.
+/// Bounds on the buffer space for one read. Memory is reserved in proportion to the bytes received, never to
+/// the length that a frame announces.
 const READ_BYTES_MIN: usize = 1 << 10;
 const READ_BYTES_MAX: usize = 256 << 10;
-/// A frame gets room for no more than so many times what has come of it.
+/// The buffer for a frame is at most this many times the bytes received of it.
 const GROWTH: usize = 4;
-/// To copy so little costs less than another read.
+/// Copying up to this many bytes is cheaper than an additional read.
 const COPIED_BYTES_MAX: usize = 16 << 10;
 
-/// With so much of a frame to come, the core is not woken for each packet of it.
+/// If at least this much of a frame is missing, the core is not woken for every packet.
 const AWAITED_BYTES_MIN: usize = 32 << 10;
-/// Then what there is is read: a slow client is seen to be alive, and one that waits for its bytes to be acknowledged goes on.
+/// After this time whatever has arrived is read, so that a slow client counts as active and one that waits
+/// for TCP acknowledgements continues.
 const AWAITED_MAX: Duration = Duration::from_millis(5);
 
-/// What TLS begins with, where a frame has its length.
+/// The first two bytes of a TLS handshake record, which appear where a frame has its length.
 const TLS_HANDSHAKE: i32 = 0x1603;
 
 pub(super) struct Frames {
     buffer: BytesMut,
-    /// Room for the next read, by what the last ones brought.
+    /// Buffer space for the next read, adapted to the size of recent reads.
     read_bytes: usize,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum BadFrame {
-    #[error("frame of {0} bytes, {1} at most")]
+    #[error("invalid request size: frame of {0} bytes, {1} at most")]
     Size(i32, usize),
-    #[error("the client speaks TLS, which this listener does not")]
+    #[error("the client speaks TLS, but this listener is not encrypted")]
     Tls,
 }
 
@@ -50,7 +51,7 @@ impl Frames {
         self.buffer.len()
     }
 
-    /// Cuts one whole frame, without its length, off the front.
+    /// Splits the next complete frame off the buffer, without its length prefix.
     pub(super) fn next(&mut self, bytes_max: usize) -> Result<Option<Bytes>, BadFrame> {
         let Some(length) = self.length() else { return Ok(None) };
         match usize::try_from(length) {
@@ -66,7 +67,7 @@ impl Frames {
         }
     }
 
-    /// Waits for more, and says how much came. 0: the client is done.
+    /// Waits for more bytes and returns how many were read; 0 at end of stream.
     pub(super) async fn read(&mut self, conn: &dyn Conn) -> io::Result<usize> {
         self.make_room();
         let room = self.room();
@@ -83,11 +84,12 @@ impl Frames {
     fn make_room(&mut self) {
         let came = self.buffer.len();
         if came == 0 && self.read_bytes == READ_BYTES_MIN {
-            // Quiet: no buffer is held while nothing comes; the machine makes room when something does.
+            // An idle connection holds no buffer; the reactor allocates one when data arrives.
             self.buffer = BytesMut::new();
             return;
         }
-        // Steps are counted back from the frame's end, so that the last one, which copies most, copies a small part.
+        // Compute the growth steps backwards from the frame's size, so that the last and largest copy is a
+        // small part of the frame.
         let mut next = came + self.missing();
         while next > GROWTH * came {
             next = next.div_ceil(GROWTH);
@@ -95,7 +97,7 @@ impl Frames {
         let wanted = self.read_bytes.max(next - came);
         let needed = if came > COPIED_BYTES_MAX { (next - came).max(1) } else { wanted };
         if self.room() < needed && !self.buffer.try_reclaim(wanted) {
-            // Not `reserve`: that may copy the frames that were cut off, too.
+            // Avoid `reserve`, which may also copy the frames that were already split off.
             let mut larger = BytesMut::with_capacity(came + wanted);
             larger.extend_from_slice(&self.buffer);
             self.buffer = larger;
@@ -110,7 +112,7 @@ impl Frames {
         self.buffer.first_chunk().copied().map(i32::from_be_bytes)
     }
 
-    /// Bytes of the frame under way that have not come yet.
+    /// Bytes of the current frame that have not arrived yet.
     fn missing(&self) -> usize {
         self.length().map_or(0, |length| (length.max(0) as usize + 4).saturating_sub(self.buffer.len()))
     }
@@ -146,7 +148,7 @@ mod tests {
                 let (came, room) = (frames.held_bytes(), frames.room());
                 frames.make_room();
                 copied += if frames.room() == room { 0 } else { came };
-                assert!(frames.buffer.capacity() <= GROWTH * came + READ_BYTES_MIN, "with {came} of {bytes}");
+                assert!(frames.buffer.capacity() <= GROWTH * came + READ_BYTES_MIN, "after {came} of {bytes} bytes");
                 frames.buffer.put_bytes(7, frames.room().min(piece).min(frames.missing()));
             }
             assert!(copied < bytes / 2, "{copied} bytes were copied for {bytes}");

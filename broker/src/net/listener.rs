@@ -1,5 +1,6 @@
-//! Accepts on every configured listener. Core 0 deals connections to the least-loaded core, from where they may
-//! follow their work (see [`super::follow`]); those that come to a core's own listener stay there.
+//! Accepts connections on every configured listener. Core 0 assigns each one to the least-loaded core, from
+//! which it may migrate later (see [`super::affinity`]). Connections to a core's own listener stay on that
+//! core.
 
 use std::cell::Cell;
 use std::io;
@@ -23,16 +24,18 @@ use crate::shard::{Shard, here};
 use crate::transport::subject;
 use crate::transport::tls::{Session, Tls};
 
-/// How long the kernel may take to give back the port of a process that was killed: sockets that an
-/// io_uring watched are closed some milliseconds after their process is gone.
+/// How long the kernel may take to release the port of a killed process. Sockets registered with an io_uring
+/// close some milliseconds after their process exits.
 const PORT_RELEASE_MAX: Duration = Duration::from_secs(1);
 
-/// Listens on every address of a listener that there is here, on one port. It is called on the core that will accept there.
+/// Binds all of a listener's addresses that exist on this host, on one port. Called on the core that will
+/// accept on them.
 pub(crate) async fn open(listener: &config::Listener, backlog: i32) -> io::Result<Vec<Rc<dyn Listener>>> {
     open_all(listener.addresses()?, backlog).await
 }
 
-/// One is enough: a name may have addresses of a family that this machine, or this container, does not have.
+/// Succeeds if at least one address binds: a name may resolve to an address family that this host or
+/// container lacks.
 async fn open_all(addresses: Vec<SocketAddr>, backlog: i32) -> io::Result<Vec<Rc<dyn Listener>>> {
     let mut opened: Vec<Rc<dyn Listener>> = Vec::new();
     let mut refused = None;
@@ -42,10 +45,10 @@ async fn open_all(addresses: Vec<SocketAddr>, backlog: i32) -> io::Result<Vec<Rc
         }
         match listen(address, backlog).await {
             Ok(listening) => opened.push(listening),
-            // Somebody serves this port: to go on elsewhere would hide it.
+            // Another process serves this port; binding the other addresses would hide the conflict.
             Err(error) if taken(&error) && opened.is_empty() => return Err(error),
             Err(error) => {
-                tracing::info!(%address, %error, "not listened on");
+                tracing::info!(%address, %error, "skipping a listener address that cannot be bound");
                 refused.get_or_insert(error);
             }
         }
@@ -53,7 +56,7 @@ async fn open_all(addresses: Vec<SocketAddr>, backlog: i32) -> io::Result<Vec<Rc
     refused.filter(|_| opened.is_empty()).map_or(Ok(opened), Err)
 }
 
-/// A listening socket; a port that is taken is asked for again for [`PORT_RELEASE_MAX`].
+/// Binds a listening socket. If the port is in use, retries for [`PORT_RELEASE_MAX`].
 async fn listen(address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {
     let until_ns = host().now_ns() + PORT_RELEASE_MAX.as_nanos() as u64;
     loop {
@@ -82,10 +85,12 @@ pub(crate) async fn accept_all(shard: Rc<Shard>, socket: Rc<dyn Listener>, index
         if shard.is_closing() {
             return;
         }
-        // Out of descriptors or memory, most likely, and then again and again: once is enough to say.
+        // Accept errors, usually a lack of descriptors or memory, tend to repeat. Log only the first of a
+        // series.
         let failed_before = std::mem::replace(&mut has_failed, accepted.is_err());
         match accepted {
-            // Order: the next one is accepted when this one was dealt. Who may not come in yet waits here, or in the kernel.
+            // Order: accept the next connection only after this one is assigned. Connections over a limit
+            // wait here or in the kernel's backlog.
             Ok(socket) => {
                 let newcomer =
                     Newcomer { from: socket.peer.ip(), listener: name.clone(), came_to: listener.core };
@@ -103,7 +108,7 @@ pub(crate) async fn accept_all(shard: Rc<Shard>, socket: Rc<dyn Listener>, index
             }
             Err(error) => {
                 if !failed_before {
-                    tracing::warn!(%error, "no connection can be accepted for now");
+                    tracing::warn!(%error, "failed to accept a connection; retrying");
                 }
                 host().sleep(Duration::from_millis(100)).await;
             }
@@ -111,14 +116,14 @@ pub(crate) async fn accept_all(shard: Rc<Shard>, socket: Rc<dyn Listener>, index
     }
 }
 
-/// A connection that a core is to serve.
+/// A new or migrating connection that is handed to a core.
 struct Arrival {
     socket: Socket,
     encryption: Encryption,
     client: Client,
 }
 
-/// What goes along with a connection.
+/// Per-connection state that moves between cores with the socket.
 struct Client {
     listener: Arc<str>,
     follow: Follow,
@@ -129,13 +134,13 @@ struct Client {
 
 enum Encryption {
     None,
-    /// By the keys of a listener, named by its index.
+    /// A TLS handshake is needed, with the keys of the listener at this index.
     Begins(usize),
-    /// As another core left it.
+    /// An established TLS session, migrated from another core.
     GoesOn(Session),
 }
 
-/// How long a newcomer may take until both sides have their keys. Thousands may come at once.
+/// The TLS handshake timeout. It is generous because thousands of clients may connect at once.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(30);
 
 fn hand_to(shard: &Rc<Shard>, core: usize, arrival: Arrival) {
@@ -146,8 +151,8 @@ fn hand_to(shard: &Rc<Shard>, core: usize, arrival: Arrival) {
     }
 }
 
-/// The core that serves a connection, as soon as core 0, which counts them, has room for one more; none if its address has
-/// too many.
+/// Waits until core 0, which counts connections, admits one more, and returns the assigned core. `None` if
+/// the client's address is over its limit.
 async fn admit(shard: &Rc<Shard>, newcomer: Newcomer, socket: Socket) -> Option<(usize, Socket)> {
     let peer = socket.peer;
     match shard.on(0, move |shard| shard.deal(newcomer)).await {
@@ -155,7 +160,7 @@ async fn admit(shard: &Rc<Shard>, newcomer: Newcomer, socket: Socket) -> Option<
         Admission::TooMany => tracing::warn!(%peer, "connection refused: max.connections.per.ip"),
         Admission::TooEarly(wait_ms) => {
             tracing::debug!(%peer, "connection refused: connection_creation_rate");
-            // Kafka: closed at once it would be back at once.
+            // Kafka: delay the close, or the client would reconnect immediately.
             shard.connections.keep_out(socket, wait_ms);
         }
     }
@@ -163,7 +168,7 @@ async fn admit(shard: &Rc<Shard>, newcomer: Newcomer, socket: Socket) -> Option<
     None
 }
 
-/// On the core that will serve it.
+/// Starts serving a connection. Runs on its assigned core.
 fn start(shard: &Rc<Shard>, arrival: Arrival) {
     let Arrival { socket, encryption, client } = arrival;
     let peer = socket.peer;
@@ -173,7 +178,7 @@ fn start(shard: &Rc<Shard>, arrival: Arrival) {
     let conn = match host().adopt(socket) {
         Ok(conn) => conn,
         Err(error) => {
-            tracing::warn!(%peer, %error, "connection cannot be served");
+            tracing::warn!(%peer, %error, "failed to register a connection with the reactor");
             return ended(shard.core, client.listener, peer.ip());
         }
     };
@@ -189,12 +194,12 @@ fn start(shard: &Rc<Shard>, arrival: Arrival) {
     }
 }
 
-/// Agrees on keys first.
+/// Performs the TLS handshake, then serves the connection.
 async fn encrypt(shard: Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, index: usize, mut client: Client) {
-    let key = shard.keys.borrow().get(&index).cloned().expect("a listener with TLS has a key");
+    let key = shard.keys.borrow().get(&index).cloned().expect("a TLS listener has a key");
     let shaken = within(HANDSHAKE_MAX, Tls::accept(conn.clone(), key.side)).await;
     let shaken = shaken.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into())).and_then(|tls| {
-        // Where there is a login, that says who it is.
+        // On a SASL listener the principal comes from SASL, not from the certificate.
         if !shard.config.listeners[index].protocol.wants_login()
             && let Some(certificate) = tls.certificate()
         {
@@ -243,7 +248,7 @@ fn serve(shard: &Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, tls: Option<Rc
     host().spawn(Class::Append, Box::pin(serving));
 }
 
-/// A connection has ended here.
+/// Cleans up after a connection has closed or left this core.
 fn no_more(shard: &Rc<Shard>, connection: &Connection, number: u64, departure: Option<Departure>) {
     let caller = &connection.caller;
     shard.connections.remove(number);
@@ -257,7 +262,7 @@ fn no_more(shard: &Rc<Shard>, connection: &Connection, number: u64, departure: O
     }
 }
 
-/// Another core goes on with a connection of this one.
+/// Hands a connection over to another core.
 fn leave(shard: &Rc<Shard>, departure: Departure, caller: &Caller) {
     let Departure { core, socket, session, follow } = departure;
     shard.metrics.connections_moved.add(1);
@@ -274,6 +279,7 @@ fn leave(shard: &Rc<Shard>, departure: Departure, caller: &Caller) {
     hand_to(shard, core, Arrival { socket, encryption, client });
 }
 
+/// Reports a closed connection to core 0, which may then admit a waiting one.
 fn ended(core: usize, listener: Arc<str>, address: IpAddr) {
     host().send(
         0,
@@ -295,7 +301,7 @@ mod tests {
     fn a_name_is_listened_on_where_it_can_be() {
         let main = || -> storage::disk::LocalFuture<'static, ()> {
             Box::pin(async {
-                // Addresses for documentation: nobody has them.
+                // 192.0.2.1 is reserved for documentation, so no host has it.
                 let [nowhere, here] =
                     ["192.0.2.1:0", "127.0.0.1:0"].map(|it| it.parse::<SocketAddr>().unwrap());
                 let opened = open_all(vec![nowhere, here], 1).await.unwrap();

@@ -1,4 +1,4 @@
-//! Answers of one connection, in the order of its requests, and how much of them may wait.
+//! A connection's response queue, in request order, with the limits that apply back-pressure.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -11,15 +11,15 @@ use crate::api::{Reason, Reply, Response};
 use crate::metrics::Timing;
 use crate::shard::spares::Spares;
 
-/// Requests of one connection that may be under way at once.
+/// Most requests in flight on one connection.
 const PIPELINE_MAX: usize = 128;
-/// Request bytes held and answer bytes not yet written, per connection.
+/// Most bytes per connection in pending requests and unwritten responses.
 const QUEUED_BYTES_MAX: usize = 64 << 20;
-/// One gather write takes at most so many pieces and about so many bytes.
+/// One vectored write has at most this many slices and about this many bytes.
 const WRITE_PARTS_MAX: usize = 256;
 const WRITE_BYTES_MAX: usize = 1 << 20;
 
-// Most connections are idle most of the time, and hold none of these meanwhile.
+// Pools of vectors, so that idle connections, which are the majority, hold none.
 thread_local! {
     static QUEUES: Spares<Queued> = Spares::default();
     static TIMINGS: Spares<(Timing, usize)> = Spares::default();
@@ -36,26 +36,27 @@ struct Queued {
     timing: Timing,
 }
 
-/// Between reading requests and writing answers. Writing is polled whenever reading was, and so is not woken by it.
+/// The queue between a connection's reader and writer. The writer is polled after every poll of the reader,
+/// so the reader does not wake it.
 #[derive(Default)]
 pub(crate) struct Replies {
     queue: RefCell<VecDeque<Queued>>,
-    /// Bytes of requests whose answer is not out yet, and of answers that are ready.
+    /// Bytes of requests that await their response, plus bytes of ready responses.
     held_bytes: Cell<usize>,
     ended: Cell<bool>,
     reader: RefCell<Option<Waker>>,
 }
 
-/// What the writing side does next.
+/// The writer's next action.
 pub(crate) enum Next {
     Write(Batch),
-    /// Nothing more will come.
+    /// There are no more responses; close the connection.
     Done(Option<Reason>),
 }
 
-/// Answers that go out with one write.
+/// Responses that are sent with one write.
 pub(crate) struct Batch {
-    /// All of them, back to back.
+    /// The responses, concatenated.
     pub(crate) responses: Response,
     pub(crate) timings: Vec<(Timing, usize)>,
     held_bytes: usize,
@@ -84,12 +85,12 @@ impl Batch {
 }
 
 impl Replies {
-    /// No other request may be handled yet: back-pressure instead of growth.
+    /// Whether the connection must stop handling requests until responses are written.
     pub(crate) fn is_full(&self) -> bool {
         self.queue.borrow().len() >= PIPELINE_MAX || self.held_bytes.get() >= QUEUED_BYTES_MAX
     }
 
-    /// Waits until another request may be handled, or none will be.
+    /// Waits until another request may be handled, or the connection has ended.
     pub(crate) async fn until_room(&self) {
         poll_fn(|context| {
             if !self.is_full() || self.ended.get() {
@@ -101,7 +102,8 @@ impl Replies {
         .await
     }
 
-    /// False if the connection is to be closed: nothing after this request is handled.
+    /// Queues a reply. Returns false if it closes the connection, in which case no further request is
+    /// handled.
     pub(crate) fn push(&self, reply: Reply, request_bytes: usize, timing: Timing) -> bool {
         let closes = matches!(reply, Reply::Close(_) | Reply::Last(_));
         let (entry, held_bytes) = match reply {
@@ -111,7 +113,7 @@ impl Replies {
                 (Entry::Ready(response), bytes)
             }
             Reply::Later(waiting) => (Entry::Waiting(waiting), request_bytes),
-            // Answers before this one still go out.
+            // Queue the close, so that earlier responses are still written.
             last @ (Reply::Close(_) | Reply::Last(_)) => (Entry::Waiting(Box::pin(async move { last })), 0),
         };
         self.held_bytes.set(self.held_bytes.get() + held_bytes);
@@ -123,18 +125,18 @@ impl Replies {
         !closes
     }
 
-    /// Requests whose answer is not out yet.
+    /// The number of requests whose response has not been passed to the writer yet.
     pub(crate) fn len(&self) -> usize {
         self.queue.borrow().len()
     }
 
-    /// The reading side is done; the writing one finishes what is queued.
+    /// Marks the end of reading. The writer still finishes the queued responses.
     pub(crate) fn end(&self) {
         self.ended.set(true);
         wake(&self.reader);
     }
 
-    /// Waits until every answer is out, or writing has ended.
+    /// Waits until every response is written, or the connection has ended.
     pub(crate) async fn all_out(&self) {
         poll_fn(|context| {
             if self.ended.get() || (self.queue.borrow().is_empty() && self.held_bytes.get() == 0) {
@@ -158,7 +160,7 @@ impl Replies {
         let mut batch: Option<Batch> = None;
         let (mut parts, mut bytes) = (0, 0);
         while parts < WRITE_PARTS_MAX && bytes < WRITE_BYTES_MAX {
-            // Taken out while it is polled: a handler's future may come back to this queue.
+            // Remove the entry while polling it, because a handler's future may access this queue.
             let Some(queued) = self.queue.borrow_mut().pop_front() else { break };
             let Queued { entry, held_bytes, timing } = queued;
             let response = match entry {
@@ -188,7 +190,7 @@ impl Replies {
                         self.released(held_bytes);
                         continue;
                     }
-                    Poll::Ready(Reply::Later(_)) => unreachable!("a waiting part resolves to an answer"),
+                    Poll::Ready(Reply::Later(_)) => unreachable!("a waiting part must not resolve to `Later`"),
                 },
             };
             parts += response.parts.len();
@@ -208,7 +210,7 @@ impl Replies {
         Poll::Pending
     }
 
-    /// The batch is out: its memory counts no more.
+    /// Releases the memory accounted to a batch that has been written.
     pub(crate) fn written(&self, batch: &Batch) {
         self.released(batch.held_bytes);
     }

@@ -1,5 +1,6 @@
-//! Quotas on a connection: what a request takes is counted, its answer says how long the client has to wait, and for so long no
-//! other request of it is handled. Clients that know what the answer says wait on their own.
+//! Enforces client quotas on a connection. Each request's usage is recorded, its response carries the
+//! throttle time, and the connection is muted for that long. Clients that understand the field also pause by
+//! themselves.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -17,18 +18,18 @@ use crate::shard::Shard;
 use crate::shard::connections::Caller;
 use crate::shard::timed::timed;
 
-/// A request that is counted.
+/// A request whose usage is charged to quotas.
 struct Counted {
     shard: Rc<Shard>,
     caller: Caller,
     key: ApiKey,
     version: i16,
     client_id: Bytes,
-    /// For what it brought.
+    /// The throttle time caused by the request's size, for Produce.
     wait_ms: i32,
 }
 
-/// As [`api::dispatch`], where quotas are set.
+/// Wraps [`api::dispatch`] with quota accounting. Used only if quotas are set.
 pub(super) fn dispatch(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Reply {
     let Some(counted) = Counted::begin(shard, caller, &frame) else {
         return api::dispatch(shard, caller, frame);
@@ -48,7 +49,8 @@ pub(super) fn dispatch(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Repl
 }
 
 impl Counted {
-    /// None for what is no request, and before a login: a stranger could name any client's id, and use up its quota.
+    /// `None` for an invalid header, and before authentication: an unauthenticated client could otherwise
+    /// exhaust the quota of any client id.
     fn begin(shard: &Rc<Shard>, caller: &Caller, frame: &Bytes) -> Option<Self> {
         if !caller.identity.borrow().login.is_settled() {
             return None;
@@ -62,7 +64,7 @@ impl Counted {
         let mut wait_ms = 0;
         if head.key == ApiKey::Produce {
             wait_ms = shard.take_quota(caller, &client_id, QuotaType::Produce, frame.len() as f64);
-            // Order: before the next request is looked at, which may come before this one is answered.
+            // Order: mute now, because the next request may arrive before this one has its response.
             caller.account.mute(wait_ms);
         }
         let (shard, caller) = (shard.clone(), caller.clone());
@@ -75,7 +77,7 @@ impl Counted {
                 self.say(&mut response);
                 Reply::Now(response)
             }
-            // Kafka: the time of what is not answered counts for nobody.
+            // Kafka: the time of a request without a response is not charged to any quota.
             reply => {
                 self.caller.account.forgive();
                 reply
@@ -83,18 +85,18 @@ impl Counted {
         }
     }
 
-    /// The longest time that a quota wants, and the answer says it.
+    /// Writes the longest throttle time of all quotas into the response, and mutes the connection.
     fn say(&self, response: &mut Response) {
         let Self { shard, caller, key, version, client_id, wait_ms } = self;
         let said_ms = throttle_time::read(*key, *version, &response.parts);
         let (mut of, mut wait_ms) = match key {
             ApiKey::Produce => (QuotaType::Produce, *wait_ms),
-            // Its time was counted when it was known how much there is to read.
+            // The Fetch handler has already applied the quotas, once it knew the response's size.
             ApiKey::Fetch => return caller.account.mute(said_ms),
             _ => (QuotaType::ControllerMutation, said_ms),
         };
         if *key == ApiKey::WriteTxnMarkers {
-            // Brokers ask for it, which have no quota.
+            // Sent by brokers, which are exempt from quotas.
             return caller.account.forgive();
         }
         let time_ms = shard.take_time(caller, client_id);

@@ -1,4 +1,5 @@
-//! Leader side of produce: Kafka's checks, then the log. The synchronous part fixes the order.
+//! The leader's side of Produce: validates a batch as Kafka does and appends it to the log. The synchronous
+//! part fixes the order of appends.
 
 use std::borrow::Cow;
 use std::pin::Pin;
@@ -21,7 +22,7 @@ use super::waiters::Wait;
 use super::{Partition, error_code};
 use crate::promise::{Promise, aside, promise};
 
-/// What became of one partition's records.
+/// The result of a produce request for one partition.
 #[derive(Clone, Debug)]
 pub(crate) struct Outcome {
     pub(crate) error: ErrorCode,
@@ -46,7 +47,8 @@ impl Outcome {
 }
 
 impl Outcome {
-    /// Kafka: what the log refuses comes with its start, but for what is too large or broken.
+    /// Adds the log start offset. Kafka: errors include it, except for oversized or corrupt batches and
+    /// storage errors.
     fn of(self, log: &Log) -> Self {
         let log_start_offset = match self.error {
             ErrorCode::CORRUPT_MESSAGE
@@ -66,22 +68,22 @@ impl From<Refusal> for Outcome {
     }
 }
 
-/// What a client produced for one partition.
+/// The records of a produce request for one partition.
 #[derive(Clone)]
 pub(crate) struct Produced {
     pub(crate) records: Bytes,
-    /// Of the request.
+    /// The version of the Produce request.
     pub(crate) version: i16,
-    /// All replicas in sync are to have it: acks=all.
+    /// Whether the entire ISR must have the records (acks=all).
     pub(crate) by_all: bool,
 }
 
-/// Resolves when appended records are durable, or refused. It makes progress without being polled, and
-/// allocates only for an append that has to wait for its turn.
+/// Resolves when the appended records are durable or rejected. The append progresses without being polled,
+/// and allocates only if it has to be queued.
 pub(crate) struct Appending(Stage);
 
 enum Stage {
-    /// Not in the log yet.
+    /// The append is queued and not in the log yet.
     Deferred(LocalFuture<'static, Appending>),
     Flushing(Flushing),
     Replicating(Wait, Appended),
@@ -121,7 +123,7 @@ impl Future for Appending {
                     let replicated = ready!(Pin::new(wait).poll(context));
                     Stage::Done(Some(replicated.map_or_else(Outcome::refused, |()| accepted(appended))))
                 }
-                Stage::Done(outcome) => return Poll::Ready(outcome.take().expect("it is ready once")),
+                Stage::Done(outcome) => return Poll::Ready(outcome.take().expect("polled after completion")),
             };
         }
     }
@@ -136,7 +138,7 @@ impl Flushing {
             (Ok(()), None) => Stage::Done(Some(accepted(&self.appended))),
             (Err(error), _) => {
                 if error.passes() && self.home.may_tell_of_shortage() {
-                    tracing::error!(partition = %self.partition.dir, %error, "records are refused for now");
+                    tracing::error!(partition = %self.partition.dir, %error, "records are refused for now because of a transient storage error");
                 }
                 Stage::Done(Some(Outcome::refused(error_code(&error))))
             }
@@ -144,16 +146,17 @@ impl Flushing {
     }
 }
 
-/// An append whose turn has not come: its log is not open yet, or a batch takes long to look through.
+/// An append that has to wait, because the log is not open yet or a batch is being validated on a helper
+/// thread.
 pub(super) struct Queued {
     produced: Produced,
     appended: Promise<Appending>,
 }
 
-/// Why a batch is not in the log.
+/// Why a batch was not appended immediately.
 enum Stopped {
     Refused(Outcome),
-    /// It unpacks to so much that the core has better things to do than to look through it.
+    /// The batch decompresses to too many bytes to be validated on the core.
     TakesLong,
 }
 
@@ -164,8 +167,8 @@ impl From<Outcome> for Stopped {
 }
 
 impl Partition {
-    /// Appends one produce request's records. What happens before this returns is the ordered part;
-    /// the future resolves when the records are on stable storage, or refused.
+    /// Appends the records of one produce request. Everything before this returns is the ordered part; the
+    /// future resolves when the records are durable or rejected.
     pub(crate) fn append(self: &Rc<Self>, produced: Produced) -> Appending {
         let is_next = self.queued.borrow().is_empty();
         if let Some(log) = self.log().filter(|_| is_next) {
@@ -194,8 +197,9 @@ impl Partition {
             let next = self.queued.borrow().front().map(|next| next.produced.clone());
             let Some(produced) = next else { return };
             let appended = self.append_in_turn(produced).await.unwrap_or_else(Appending::refused);
-            // Order: it leaves the queue once it is in the log, so that nobody who comes meanwhile gets ahead of it.
-            let done = self.queued.borrow_mut().pop_front().expect("only this task takes out");
+            // Order: dequeue only after the append, so that a batch that arrives meanwhile cannot overtake
+            // this one.
+            let done = self.queued.borrow_mut().pop_front().expect("only this task dequeues");
             done.appended.fulfil(appended);
         }
     }
@@ -210,7 +214,7 @@ impl Partition {
                 let rules = self.settings.borrow().rules;
                 let judged = judge_aside(produced.records, produced.version, rules).await;
                 let batch = judged.map_err(|refusal| Outcome::from(refusal).of(&log))?;
-                // It may have moved meanwhile.
+                // The log may have moved to another directory meanwhile.
                 log = self.opened().await.map_err(|error| Outcome::refused(error_code(&error)))?;
                 self.check_leads(&log, by_all)?;
                 self.append_judged(&log, &batch, host().wall_ms())?
@@ -219,7 +223,7 @@ impl Partition {
         Ok(self.durable(&log, appended, by_all))
     }
 
-    /// Whether this broker may take records, and there are enough others for those that all are to have.
+    /// Checks that this broker is the leader and, for acks=all, that the ISR is large enough.
     fn check_leads(&self, log: &Log, by_all: bool) -> Result<(), Outcome> {
         self.check_led().map_err(Outcome::refused)?;
         if by_all && !self.has_enough_in_sync() {
@@ -257,10 +261,11 @@ impl Partition {
         Ok(appended)
     }
 
-    /// Appends a batch that this broker made itself. It is durable when the log says so.
+    /// Appends a batch that this broker created. The caller waits on the log for durability.
     pub(crate) fn append_own(self: &Rc<Self>, log: &Rc<Log>, batch: &[u8]) -> Result<Appended, AppendError> {
-        // Order: in the turn of the append. Whoever decided it may not have heard yet that another broker leads, and in the log of a
-        // follower it would take the place of what that leader has there, under the same epoch.
+        // Order: check leadership with no await before the append. The caller may not know yet that another
+        // broker leads, and in a follower's log this batch would displace the leader's records under the same
+        // epoch.
         self.check_led().map_err(|error| Error::Fenced(error.name().to_owned()))?;
         let stamp =
             Stamp { leader_epoch: self.leader_epoch.get(), log_append_time: None, offsets: Offsets::Assign };
@@ -269,9 +274,10 @@ impl Partition {
         Ok(appended)
     }
 
-    /// Waits until the records are on stable storage, here or, if so wanted, on all replicas in sync.
+    /// Returns a future that waits until the records are durable here or, for acks=all, on the entire ISR.
     fn durable(self: &Rc<Self>, log: &Rc<Log>, appended: Appended, by_all: bool) -> Appending {
-        // Order: asked in the turn of the append, or the offsets could be another batch's by then.
+        // Order: register with no await after the append, or the offsets could belong to another batch by
+        // then.
         let next_offset = appended.last_offset + 1;
         Appending(Stage::Flushing(Flushing {
             durable: log.durable(next_offset),
@@ -284,7 +290,7 @@ impl Partition {
     }
 }
 
-/// Looks through a batch on a helper thread.
+/// Validates a batch on a helper thread.
 async fn judge_aside(records: Bytes, version: i16, rules: Rules) -> Result<Vec<u8>, Refusal> {
     let now_ms = host().wall_ms();
     let judge = move || {
@@ -295,11 +301,12 @@ async fn judge_aside(records: Bytes, version: i16, rules: Rules) -> Result<Vec<u
     aside(judge).await
 }
 
-/// A batch is looked through at once if it unpacks to no more than this many times its size, or this many bytes.
+/// A batch is validated on the core if it decompresses to at most this many times its size, or to at most
+/// `INLINE_BYTES_MIN`.
 const UNPACK_FACTOR: usize = 64;
 const UNPACKED_BYTES_MIN: usize = 1 << 20;
 
-/// What the log itself refuses, under Kafka's codes.
+/// Converts an error of the log into a produce outcome with Kafka's error code.
 fn refused(error: &AppendError, log: &Log) -> Outcome {
     let code = refusal_code(error);
     Outcome { message: Some(error.to_string()), ..Outcome::refused(code) }.of(log)

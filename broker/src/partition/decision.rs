@@ -1,5 +1,6 @@
-//! A decision of the controller that a log waits for, and everybody who asks for the log with it. Only that its topic is
-//! deleted ends the wait early: the deletion has the controller's turn, and waits for the log.
+//! Lets a log that is being opened, and all requests queued on it, wait for a controller decision. Only
+//! deleting the topic ends the wait early, because the deletion blocks the controller while it waits for the
+//! log.
 
 use cluster::controller::Reply;
 use storage::Error;
@@ -16,7 +17,7 @@ impl Partition {
         promised
     }
 
-    /// The first word counts.
+    /// Completes the wait. Only the first result counts.
     pub(crate) fn tell_decision(&self, decided: Decision) {
         let promise = self.decision.borrow_mut().take();
         if let Some(promise) = promise {

@@ -1,4 +1,4 @@
-//! Hands a partition's appends to its core's group commit, and acts on their completion.
+//! Passes a partition's appends to its core's group commit, and handles their completion.
 
 use std::rc::Rc;
 
@@ -11,7 +11,7 @@ use super::Partition;
 use super::home::Home;
 
 impl Partition {
-    /// Sees to it that everything appended becomes durable. Followers fetch it meanwhile: their waiting
+    /// Schedules everything appended to become durable. Followers replicate it meanwhile: their waiting
     /// fetches are woken, and run once the appending task has finished its request.
     pub(super) fn flush(self: &Rc<Self>, log: &Rc<Log>) {
         self.home().group_commit().schedule(log, self.clone());
@@ -34,7 +34,7 @@ impl FlushObserver for Partition {
 }
 
 impl Home {
-    /// Its task starts with the first append.
+    /// The directory's group commit, whose task is started by the first append.
     fn group_commit(&self) -> &GroupCommit {
         self.group_commit.get_or_init(|| {
             let group_commit = Rc::<GroupCommit>::default();
@@ -43,7 +43,7 @@ impl Home {
         })
     }
 
-    /// Twice a second: writes old tails, and retries what failed for lack of space.
+    /// Called twice a second. Writes old tails, and retries writes that failed for lack of space.
     pub(crate) fn tick_writes(self: &Rc<Self>) {
         if let Some(group_commit) = self.group_commit.get() {
             group_commit.tick();
@@ -63,10 +63,10 @@ impl Home {
                 && home.commit_log_lines.admit(host().now_ns()).is_some()
             {
                 let directory = home.place.path.display();
-                tracing::warn!(%directory, %error, "failed to make space in the commit log; logs may have to fsync one by one");
+                tracing::warn!(%directory, %error, "failed to free space in the commit log; logs may have to fsync individually");
             }
         };
-        // Its I/O has a low priority. The task has not: appends depend on it keeping up.
+        // The I/O has low priority, but the task does not, because appends depend on it keeping up.
         host().spawn(Class::Append, Box::pin(reporting));
     }
 }

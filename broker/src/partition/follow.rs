@@ -1,4 +1,5 @@
-//! A copy of a partition that another broker leads: what the leader has is taken in byte for byte, and what it does not have goes.
+//! The follower's side of replication: appends the leader's batches byte for byte, and truncates records that
+//! the leader does not have.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -14,14 +15,14 @@ use storage::log::{AppendError, Log, Offsets, Stamp};
 use super::truncation::Cut;
 use super::{Partition, State};
 
-/// What a fetch asks of one partition.
+/// A follower's position in one partition, as sent in a Fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Wanted {
     pub(crate) leader_epoch: i32,
     pub(crate) offset: i64,
-    /// Of the last batch here: by it the leader sees whether both have one history.
+    /// The leader epoch of the last local batch, by which the leader detects divergence.
     pub(crate) last_epoch: i32,
-    /// The durable one: by it the leader acknowledges DeleteRecords.
+    /// The durable log start offset, which the leader needs to acknowledge DeleteRecords.
     pub(crate) log_start_offset: i64,
 }
 
@@ -38,15 +39,17 @@ pub(crate) enum TakeError {
     Truncate(#[from] Error),
 }
 
-/// What a follower knows besides its log.
+/// A follower's state besides its log.
 #[derive(Default)]
 pub(super) struct FollowerState {
-    /// In the ISR or an eligible leader replica: it may lead at any moment, and must keep what it has.
+    /// Whether this replica is in the ISR or is an eligible leader replica. It may then become leader at any
+    /// moment, and must keep its records.
     pub(super) is_electable: Cell<bool>,
     is_in_isr: Cell<bool>,
-    /// The leader's log start offset. A fetch session reports it once, maybe before the log reaches it.
+    /// The leader's log start offset. A fetch session reports it only once, possibly before this log reaches
+    /// it.
     leader_start: Cell<i64>,
-    /// Opening found the oldest segments gone, and retention does not explain it.
+    /// The oldest segments were missing when the log was opened, and retention does not explain it.
     lacks_segments: Cell<bool>,
     /// The leader epoch in which the log start offset was last compared with the leader's.
     start_checked_in: Cell<Option<i32>>,
@@ -72,12 +75,14 @@ impl FollowerState {
 }
 
 impl Partition {
-    /// Where a follower goes on. None unless all that it has is on stable storage, for that is what a leader takes it to mean.
+    /// The position for the next fetch. `None` unless the entire log is durable, because the leader treats
+    /// the fetch offset as durable.
     pub(crate) fn wanted(&self) -> Option<Wanted> {
         self.position().filter(|_| !self.has_stale_checkpoints.get() && !self.has_doubtful_start())
     }
 
-    /// As [`Self::wanted`], also when the next fetch has to wait for something.
+    /// Like [`Self::next_fetch_position`], but also while stale checkpoints or a doubtful log start delay the
+    /// next fetch.
     pub(crate) fn position(&self) -> Option<Wanted> {
         let log = self.log().filter(|log| log.durable_offset() == log.end_offset())?;
         let follows = !self.is_led.get() && !self.is_cut.get() && !self.is_given_up.get();
@@ -89,27 +94,28 @@ impl Partition {
         })
     }
 
-    /// The log, if an answer still fits it. While that was on its way others may have led, or the log was cut or made anew.
+    /// Returns the log if it is still at the position that was requested. While the fetch was in flight, the
+    /// leader may have changed, or the log may have been truncated or recreated.
     pub(crate) fn log_as_asked(&self, asked: Wanted) -> Option<Rc<Log>> {
         let now = self.position()?;
         self.log().filter(|_| (now.leader_epoch, now.offset) == (asked.leader_epoch, asked.offset))
     }
 
-    /// A fetch is about to report the log's position, and the leader may count on it from then on.
+    /// Returns the position for a fetch that is about to be sent. From then on the leader may rely on it.
     pub(crate) fn begin_fetch(&self) -> Option<Wanted> {
         let wanted = self.wanted()?;
         self.follower.start_checked_in.set(Some(wanted.leader_epoch));
         Some(wanted)
     }
 
-    /// Whether its next fetch changes only with a response or the metadata: no throttle can apply to it, and
-    /// it has no log start offset left to save and report.
+    /// Whether only a response or a metadata change can alter the next fetch: no throttle applies to the
+    /// replica, and it has no log start offset left to save and report.
     pub(crate) fn is_settled_follower(&self) -> bool {
         let has_start = |log: Rc<Log>| log.saved_start_offset() >= self.follower.leader_start.get();
         self.follower.is_in_isr.get() && self.log().is_some_and(has_start)
     }
 
-    /// Whether [`Self::until_written`] would wait for work that has already begun.
+    /// Whether [`Self::until_written`] would wait for work that has already started.
     pub(crate) fn is_opening_or_writing(&self) -> bool {
         match &*self.state.borrow() {
             State::Opening(_) => true,
@@ -122,8 +128,8 @@ impl Partition {
         self.follower.is_electable.get()
     }
 
-    /// Whether the leader may have records below this log's start. A fetch would claim them: an empty log
-    /// has no leader epoch by which the leader could tell that its offset is from another history.
+    /// Whether the leader may have records below this log's start. A fetch would wrongly claim them, because
+    /// an empty log has no leader epoch by which the leader could detect divergence.
     pub(crate) fn has_doubtful_start(&self) -> bool {
         let is_blank = |log: Rc<Log>| {
             log.latest_epoch().is_none() && log.start_offset() > 0 && log.start_offset() == log.end_offset()
@@ -133,7 +139,7 @@ impl Partition {
                 || (!self.is_electable() && self.log().is_some_and(is_blank)))
     }
 
-    /// Resolves [`Self::has_doubtful_start`] with the log start offset of the leader of this epoch.
+    /// Resolves [`Self::has_doubtful_start`], given the log start offset of this epoch's leader.
     pub(crate) async fn check_start(
         self: &Rc<Self>,
         log: &Rc<Log>,
@@ -142,7 +148,7 @@ impl Partition {
     ) -> Result<(), Error> {
         let (partition, start) = (&self.dir, log.start_offset());
         if leader_start < start && !self.is_electable() {
-            tracing::info!(%partition, start, leader_start, "the leader has older records; fetching the whole log again");
+            tracing::info!(%partition, start, leader_start, "the leader has older records; fetching the entire log again");
             self.cut(log, Cut::AnewAt(leader_start)).await?;
         } else if leader_start < start && self.follower.lacks_segments.get() {
             tracing::error!(%partition, start, leader_start, "the oldest segment files are missing");
@@ -153,7 +159,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Takes in what a leader gave. `Err` says why it cannot be taken now.
+    /// Applies the leader's Fetch response for this partition: truncates on divergence, otherwise appends the
+    /// records.
     pub(crate) async fn take_fetched(
         self: &Rc<Self>,
         log: Rc<Log>,
@@ -162,7 +169,8 @@ impl Partition {
     ) -> Result<(), TakeError> {
         if let Some(diverging) = found.diverging_epoch {
             self.truncate_diverged(&log, common_end(&log, diverging)).await?;
-            // Within a session it is not said again. As long as the epochs differ, the next answer may cut more.
+            // A fetch session does not repeat the offsets, so apply them now, unless the epochs still differ
+            // and the next response may truncate further.
             if log.latest_epoch() == Some(diverging.epoch) || log.end_offset() == diverging.end_offset {
                 self.hear_bounds(&log, found);
             }
@@ -175,10 +183,11 @@ impl Partition {
         let mut appended = append_fetched(&log, records, asked.leader_epoch, host().wall_ms());
         if let Err(TakeError::Append(AppendError::NotNext { base_offset, end_offset })) = appended {
             if log.start_offset() < end_offset {
-                // The logs differ although their epochs do not show it.
+                // The logs have diverged although their epochs match.
                 return Ok(self.truncate_diverged(&log, base_offset).await?);
             }
-            // Kafka: DeleteRecords may put the log start inside a batch, which is stored whole.
+            // Kafka: DeleteRecords may put the log start offset inside a batch, which is still stored in
+            // full.
             self.cut(&log, Cut::AnewAt(base_offset)).await?;
             if self.log_as_asked(Wanted { offset: base_offset, ..asked }).is_none() {
                 return Ok(());
@@ -211,7 +220,7 @@ impl Partition {
         }
     }
 
-    /// Waits until the log is open and all that was taken in is on stable storage, or that has failed.
+    /// Waits until the log is open and everything appended is durable, or until that fails.
     pub(crate) async fn until_written(self: &Rc<Self>) -> Result<(), Error> {
         let log = match self.log() {
             Some(log) => log,
@@ -228,7 +237,7 @@ fn append_fetched(log: &Rc<Log>, records: &[u8], leader_epoch: i32, now_ms: i64)
         let entry = entry?;
         let batch = entry.batch();
         batch.verify_crc()?;
-        // Kafka: the leader may have been truncated and led again while it served the fetch. Such a batch
+        // Kafka: the leader may have been truncated and re-elected while it served the fetch. Such a batch
         // would hide from the next fetch that the records before it diverge (KAFKA-18723).
         if batch.leader_epoch() > leader_epoch {
             return Err(TakeError::LaterEpoch(batch.leader_epoch()));
@@ -236,7 +245,7 @@ fn append_fetched(log: &Rc<Log>, records: &[u8], leader_epoch: i32, now_ms: i64)
         let stamp = Stamp { leader_epoch: -1, log_append_time: None, offsets: Offsets::Keep };
         match log.append(entry.stored(), stamp, now_ms) {
             Ok(_) => {}
-            // The response may begin with a batch that is here.
+            // The response may start with a batch that this log already has.
             Err(AppendError::NotNext { .. }) if batch.last_offset() < log.end_offset() => {}
             Err(error) => return Err(TakeError::Append(error)),
         }
@@ -244,8 +253,8 @@ fn append_fetched(log: &Rc<Log>, records: &[u8], leader_epoch: i32, now_ms: i64)
     Ok(())
 }
 
-/// Up to where two histories are the same, as far as one answer tells. Kafka: where this log does not know the epoch that the leader names,
-/// the next answer names an earlier one.
+/// The offset up to which this log matches the leader's, as far as one response shows. Kafka: if this log
+/// lacks the leader's epoch, the next response names an earlier one.
 fn common_end(log: &Log, leader: EpochEndOffset) -> i64 {
     let common = match log.end_offset_for_epoch(leader.epoch) {
         None => leader.end_offset,

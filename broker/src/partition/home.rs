@@ -1,4 +1,4 @@
-//! What the partitions of one core and data directory share.
+//! The state that one core's partitions in one log directory share.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,100 +26,104 @@ use crate::metrics::Metrics;
 use crate::partition::Partition;
 use crate::partition::noted::Noted;
 
-/// Between two lines about the same shortage.
+/// The minimum time between two log lines about a resource shortage.
 const TELL_EVERY_NS: u64 = 10_000_000_000;
 
-/// A disk that is full for a shorter time is not worth an election.
+/// A disk that is full for less than this is not worth a leader election.
 const FULL_GRACE_NS: u64 = 1_000_000_000;
 
-/// An empty file, there for a moment.
+/// An empty file that is briefly created to test whether the directory is writable.
 const TRIAL: &str = ".millstream_trial";
 
-/// Has the controller begin a new leader epoch of a partition. Done well, it is durable, and the partition has it.
+/// Requests a new leader epoch for a partition from the controller. On success the epoch is durable and the
+/// partition has it.
 pub(crate) type StartLeaderEpoch = fn(Rc<Partition>) -> LocalFuture<'static, Result<(), Error>>;
 
-/// What a partition has the cluster do. Partitions do not know whom to ask.
+/// Callbacks through which a partition reaches the controller, which belongs to a higher layer.
 #[derive(Clone, Copy)]
 pub(crate) struct Cluster {
     pub(crate) start_leader_epoch: StartLeaderEpoch,
-    /// Asks the controller for another set of replicas in sync, and tells the partition what came of it.
+    /// Proposes a new ISR to the controller, and passes the result to the partition.
     pub(crate) propose_isr: fn(Rc<Partition>, Proposal),
-    /// The log is damaged, and others have the partition: it begins anew, from what they have.
+    /// Discards a corrupt log and replicates it again from the other replicas.
     pub(crate) repair: fn(Rc<Partition>),
 }
 
-/// Where a data directory is, and what for.
+/// The path and role of a data directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Place {
     pub(crate) path: PathBuf,
-    /// One of `log.dirs`. Else it holds the metadata log alone.
+    /// Whether the directory is in `log.dirs`. Otherwise it holds only the metadata log.
     pub(crate) is_log_dir: bool,
 }
 
-/// One data directory as seen by one core.
+/// One log directory as seen by one core.
 pub(crate) struct Home {
     pub(crate) disk: Rc<dyn Disk>,
     pub(crate) place: Place,
-    /// Zero until the start has found out.
+    /// Zero until startup has determined the id.
     pub(crate) directory_id: Cell<Uuid>,
     pub(crate) cache: Rc<TailCache>,
-    /// What is known of this core's logs here, by folder: at start from the catalogue, then as of the
-    /// last checkpoint.
+    /// Catalogue entries of this core's logs, by partition directory name. Read from the catalogue at startup
+    /// and updated at each checkpoint.
     pub(crate) known: RefCell<BTreeMap<String, catalogue::Entry>>,
-    /// What Kafka's checkpoint files said at the start, by folder, of logs of all cores. For those that `known` lacks.
+    /// The contents of Kafka's checkpoint files at startup, by partition directory name, for the logs of all
+    /// cores. Used for logs that `entries` lacks.
     pub(crate) noted: RefCell<BTreeMap<String, Noted>>,
-    /// Of this core's logs, as it last had them written to `log-start-offset-checkpoint`.
+    /// The log start offsets that this core last submitted for `log-start-offset-checkpoint`.
     pub(crate) moved_starts: RefCell<Vec<PartitionOffset>>,
-    /// Of logs that other brokers have, too, by folder, as they were last written down.
+    /// The last checkpointed high watermarks of replicated logs, by partition directory name.
     pub(crate) high_watermarks: RefCell<BTreeMap<String, i64>>,
-    /// In which the metadata log is led in this run.
+    /// The leader epoch of the metadata log in this run.
     pub(crate) epoch: Cell<i32>,
-    /// Where the compacted part of a log ends, by folder. May name folders of other cores.
+    /// The cleaner checkpoints, where each log's compacted part ends, by partition directory name. May
+    /// include logs of other cores.
     pub(crate) cleaned: RefCell<BTreeMap<String, i64>>,
-    /// The last stop was clean, so `known` told of every log that has a folder.
+    /// The last shutdown was clean, so `entries` listed every log that has a directory.
     pub(crate) knows_all: Cell<bool>,
-    /// Something in `known` is not in the catalogue's file.
+    /// `entries` has changes that are not in the catalogue file.
     pub(crate) changed: Cell<bool>,
-    /// Whoever ran last has closed its logs.
+    /// The previous broker closed its logs cleanly.
     pub(crate) was_in_order: Cell<bool>,
-    /// Some log was read to find its end. Not to be done again if the broker is killed again at once.
+    /// Some log was scanned to find its end. The catalogue should be written soon, so that another crash does
+    /// not repeat the scan.
     pub(crate) recovered: Cell<bool>,
-    /// On core 0: the last write of their file failed.
+    /// On core 0: the last write of the high watermark checkpoint failed.
     pub(crate) has_unsaved_high_watermarks: Cell<bool>,
-    /// About catalogues and checkpoint files that cannot be written.
+    /// Limits log lines about catalogues and checkpoint files that cannot be written.
     pub(crate) checkpoint_lines: LogLimit,
-    /// Of the next catalogue file.
+    /// The sequence number of the next catalogue file.
     pub(crate) sequence: Cell<u64>,
-    /// Free space is under the reserve: appends are refused, everything else goes on.
+    /// Free space is below the reserve. Appends are rejected; everything else continues.
     pub(crate) is_full: Rc<Cell<bool>>,
-    /// Since when there is too little space to lead partitions.
+    /// Since when free space has been too low to lead partitions.
     pub(crate) full_since_ns: Cell<Option<u64>>,
-    /// Followed partitions for which records have arrived since then.
+    /// Follower partitions for which the leader has sent records since the disk became full.
     pub(crate) refused: RefCell<BTreeSet<(Uuid, i32)>>,
-    /// Partitions of which commit logs may still hold records of a discarded replica.
+    /// Partitions for which commit logs may still hold records of a discarded replica.
     pub(crate) discarded: RefCell<BTreeSet<(Uuid, i32)>>,
-    /// This core found that nothing can be written here.
+    /// This core has found the directory unwritable.
     pub(crate) has_failed: Cell<bool>,
-    /// Every core knows: nobody is served from here before the next start.
+    /// All cores know that the directory has failed. Nothing is served from it until the next start.
     pub(crate) is_offline: Cell<bool>,
-    /// None before the catalogues are read, and if none is wanted.
+    /// `None` until the catalogues are read, and if the commit log is disabled.
     pub(crate) commit_log: RefCell<Option<Rc<CommitLog>>>,
     pub(super) commit_log_lines: LogLimit,
     pub(super) group_commit: OnceCell<Rc<GroupCommit>>,
-    /// What commit logs of earlier runs hold of this core's logs, until these have taken it.
+    /// Frames of this core's logs from commit logs of earlier runs, until they are replayed.
     pub(crate) left: RefCell<BTreeMap<(Uuid, i32), Vec<Frame>>>,
-    /// When it was last said that records are refused for want of something.
+    /// When a resource shortage was last logged.
     told_of_shortage_ns: Cell<Option<u64>>,
     pub(crate) producer_expiry_ms: Cell<i64>,
     pub(crate) durability: Durability,
     pub(crate) metrics: Rc<Metrics>,
     pub(crate) cluster: Cluster,
-    /// Unpacks what producers compressed, to look at it. Never kept across an await.
+    /// Decompresses produced batches for validation. Never borrowed across an await.
     pub(crate) decompressor: RefCell<Decompressor>,
 }
 
 impl Home {
-    /// One per data directory, all with the core's tail cache.
+    /// Creates one instance per data directory, all sharing the core's tail cache.
     pub(crate) fn all(
         config: &Config,
         places: &[Place],
@@ -169,7 +173,7 @@ impl Home {
         disks.iter().zip(places).map(|pair| Rc::new(home(pair))).collect()
     }
 
-    /// True now and then: what passes concerns many partitions at once.
+    /// Rate-limits log lines about transient shortages, which affect many partitions at once.
     pub(crate) fn may_tell_of_shortage(&self) -> bool {
         let now_ns = host().now_ns();
         let is_due = self.told_of_shortage_ns.get().is_none_or(|told_ns| now_ns - told_ns >= TELL_EVERY_NS);
@@ -179,19 +183,20 @@ impl Home {
         is_due
     }
 
-    /// Whether the disk has been full for long enough to leave its partitions to other replicas.
+    /// Whether the disk has been full long enough to hand its partitions over to other replicas.
     pub(crate) fn stays_full(&self) -> bool {
         self.full_since_ns.get().is_some_and(|since_ns| host().now_ns() - since_ns >= FULL_GRACE_NS)
     }
 
-    /// A leader has sent records for a log in this directory.
+    /// Records that a leader has sent records for a log in this directory.
     pub(crate) fn note_fetched(&self, dir: &LogDir) {
         if self.stays_full() {
             self.refused.borrow_mut().insert((dir.topic_id, dir.partition));
         }
     }
 
-    /// Whether the directory fails, and not one of its files alone. Asked when one did.
+    /// Probes whether the entire directory has failed rather than a single file. Called after a file
+    /// operation fails.
     pub(crate) async fn fails(&self) -> bool {
         if !self.has_failed.get() {
             let written = write_atomically(&*self.disk, TRIAL, Vec::new()).await;
@@ -201,7 +206,7 @@ impl Home {
         self.has_failed.get()
     }
 
-    /// Remembers an entry; false if it said nothing new.
+    /// Stores a catalogue entry. Returns false if it is unchanged.
     pub(crate) fn know(&self, entry: catalogue::Entry) -> bool {
         let folder = folder_name(&entry.topic, entry.partition);
         let mut known = self.known.borrow_mut();
@@ -212,8 +217,8 @@ impl Home {
         true
     }
 
-    /// Another topic's entry for the folder stays. So does the cleaner's checkpoint, which is still in its
-    /// file: the next log of that name lowers it when it is opened.
+    /// Removes a log's entry, unless it belongs to another topic id. The cleaner checkpoint stays, because it
+    /// is still in its file; the next log of that name lowers it when it is opened.
     pub(crate) fn forget(&self, dir: &LogDir) {
         let (folder, mut known) = (dir.folder(), self.known.borrow_mut());
         self.noted.borrow_mut().remove(&folder);
@@ -223,7 +228,7 @@ impl Home {
         }
     }
 
-    /// As [`Self::forget`], of a replica that may come back, empty: the next log of it inherits nothing.
+    /// Like [`Self::forget`], for a replica that may be recreated empty and must inherit nothing.
     pub(crate) fn discard(&self, dir: &LogDir) {
         self.forget(dir);
         self.left.borrow_mut().remove(&(dir.topic_id, dir.partition));

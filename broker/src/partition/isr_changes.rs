@@ -1,11 +1,11 @@
-//! A log line and a count for each change of the ISR of a partition that is led here.
+//! Logs and counts each ISR change of a partition that this broker leads.
 
 use reactor::host;
 
 use super::Partition;
 
 impl Partition {
-    /// `proposed`: the ISR that this leader had asked the controller for, if any.
+    /// `proposed` is the ISR that this leader had proposed to the controller, if any.
     pub(super) fn report_isr_change(&self, before: &[i32], isr: &[i32], proposed: Option<&[i32]>) {
         let (removed, added) = (difference(before, isr), difference(isr, before));
         let (partition, metrics) = (&self.dir, self.home().metrics.clone());

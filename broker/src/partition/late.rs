@@ -1,10 +1,10 @@
-//! Upkeep of a log that failed is one line for the operator, and is tried again.
+//! Logs failures of a log's background maintenance, which is retried.
 
 use storage::log::Log;
 
-/// To be called after upkeep.
+/// Call after maintenance has run.
 pub(crate) fn tell(log: &Log) {
     for error in log.take_late() {
-        tracing::warn!(partition = %log.dir(), %error, "a file beside the records cannot be written; it is tried again every minute");
+        tracing::warn!(partition = %log.dir(), %error, "failed to write an auxiliary file of the log; retrying every minute");
     }
 }

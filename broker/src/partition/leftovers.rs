@@ -1,5 +1,5 @@
-//! What a crash in the middle of deleting a topic leaves: folders set aside and not yet emptied, and
-//! folders of a topic that is gone, in the place of a new one with its name.
+//! Cleans up after a crash during topic deletion: renamed directories that were not emptied yet, and
+//! directories of a deleted topic that are in the way of a new topic with the same name.
 
 use std::collections::HashMap;
 use std::io::ErrorKind;
@@ -17,8 +17,8 @@ use storage::log::{LogDir, Removal};
 
 const IDENTITY_BYTES_MAX: usize = 4096;
 
-/// At start, before anything is opened: sets aside the folders of topics that the metadata has removed, then goes on
-/// with removals that an earlier run began. `removed` has the ids by the topics' names.
+/// Runs at startup, before any log is opened. Renames the directories of deleted topics for removal, then
+/// resumes the removals of earlier runs. `removed` maps topic names to their deleted ids.
 pub(crate) async fn clear(disk: Rc<dyn Disk>, removed: &HashMap<String, Vec<Uuid>>) -> Result<(), Error> {
     let in_use = if removed.is_empty() { Vec::new() } else { list_partitions(&*disk).await?.partitions };
     for (_, folder) in in_use {
@@ -34,18 +34,18 @@ pub(crate) async fn clear(disk: Rc<dyn Disk>, removed: &HashMap<String, Vec<Uuid
             Err(error) => Err(error),
         };
         if let Err(error) = cleared {
-            tracing::warn!(partition = %dir, %error, "folder of a deleted topic cannot be set aside");
+            tracing::warn!(partition = %dir, %error, "failed to rename the directory of a deleted topic for removal");
         }
     }
     host().spawn(Class::Background, Box::pin(resume_removals(disk)));
     Ok(())
 }
 
-/// Goes on with removals that an earlier run began.
+/// Resumes the removals that an earlier run started.
 async fn resume_removals(disk: Rc<dyn Disk>) {
     let set_aside = match list_partitions(&*disk).await {
         Ok(listing) => listing.set_aside,
-        Err(error) => return tracing::warn!(%error, "data directory cannot be listed"),
+        Err(error) => return tracing::warn!(%error, "failed to list the data directory"),
     };
     for (name, folder) in set_aside {
         if folder.state == FolderState::Deleted {
@@ -54,18 +54,19 @@ async fn resume_removals(disk: Rc<dyn Disk>) {
     }
 }
 
-/// Empties a folder in small steps. What cannot be removed now is tried again at the next start.
+/// Removes a directory in small steps. After a failure, the next start retries.
 pub(super) async fn remove(mut removal: Removal) {
     loop {
         match removal.step().await {
             Ok(true) => return,
             Ok(false) => host().breathe().await,
-            Err(error) => return tracing::warn!(%error, "folder of a deleted topic cannot be removed"),
+            Err(error) => return tracing::warn!(%error, "failed to remove the directory of a deleted topic; the next start retries"),
         }
     }
 }
 
-/// Renames the folder of a deleted topic, durably, if there is one and it is this topic's. What is left to do then.
+/// Durably renames a deleted topic's partition directory, if it exists and has this topic id. Returns the
+/// removal that remains to be run.
 pub(crate) async fn set_deleted_aside(
     disk: &Rc<dyn Disk>,
     dir: &LogDir,
@@ -78,13 +79,13 @@ pub(crate) async fn set_deleted_aside(
     folder::delete(disk, &dir.folder(), aside).await.map(Some)
 }
 
-/// If the folder holds records of another topic, or does not say whose, renames it as Kafka does with strays: out of the
-/// way, and kept for whoever knows better. Says whether it did.
+/// If the partition's directory holds records of another topic id or has no id, renames it to `-stray` as
+/// Kafka does, which keeps it for the operator. Returns whether it was renamed.
 pub(super) async fn set_stale_aside(disk: &dyn Disk, dir: &LogDir) -> Result<bool, Error> {
     let owner = owner(disk, dir).await?;
     let is_stale = match owner {
         Some(owner) => owner != dir.topic_id,
-        // Ours say whose they are before they hold anything.
+        // Millstream writes the topic id before any segment, so such a directory is not this replica's.
         None => holds_segments(disk, dir).await?,
     };
     if !is_stale {
@@ -97,7 +98,7 @@ pub(super) async fn set_stale_aside(disk: &dyn Disk, dir: &LogDir) -> Result<boo
         folder = dir.folder(),
         owner,
         aside,
-        "a folder in a partition's place is not its own: set aside"
+        "the partition's directory has another topic id or none; renaming it as a stray"
     );
     folder::rename(disk, &dir.folder(), &aside).await?;
     Ok(true)
@@ -111,7 +112,8 @@ pub(super) async fn holds_segments(disk: &dyn Disk, dir: &LogDir) -> Result<bool
     }
 }
 
-/// Whose folder is in a partition's place; none if there is none, or it does not say.
+/// Reads the topic id from the directory's `partition.metadata`. `None` if the directory or the file is
+/// missing.
 pub(crate) async fn owner(disk: &dyn Disk, dir: &LogDir) -> Result<Option<Uuid>, Error> {
     let path = format!("{}/{PARTITION_METADATA}", dir.folder());
     let Some(bytes) = read_whole(disk, &path, IDENTITY_BYTES_MAX).await? else { return Ok(None) };

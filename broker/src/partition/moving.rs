@@ -1,22 +1,24 @@
-//! A log moves to another data directory while it is written and read.
+//! Moves a replica to another log directory while it is being written and read (AlterReplicaLogDirs).
 //!
-//! It is copied there in small steps, into `<topic>-<partition>.<id>-future`, and appends and reads go on where it lies. When
-//! next to nothing is missing:
+//! The log is copied in small steps into a future replica, `<topic>-<partition>.<id>-future`, while appends
+//! and reads continue in the old directory. When almost nothing is left to copy:
 //!
-//! 1. Whoever comes now waits. The log is closed, the rest is copied, and all of the copy is on stable storage.
-//! 2. The metadata says the new directory.
-//! 3. The old folder is set aside as `-delete`.
-//! 4. The copy gets its real name. The log is opened there, and those who wait go on.
-//! 5. What was set aside is removed in the background.
+//! 1. New requests wait. The log is closed, the rest is copied, and the future replica is made durable.
+//! 2. The new directory is recorded in the metadata.
+//! 3. The old partition directory is renamed to `-delete`.
+//! 4. The future replica gets its final name. The log is opened there, and the waiting requests continue.
+//! 5. The old partition directory is removed in the background.
 //!
-//! Invariant: while the metadata says a directory in which the partition has a `-future`, nothing is appended elsewhere.
+//! Invariant: while the metadata names a directory in which the partition has a `-future`, nothing is
+//! appended elsewhere.
 //!
-//! So a start knows what to do after a kill at any place. If the metadata says where the copy is, the copy is whole: steps 3
-//! and 4 are done, whichever of them was done before. Else the log counts where it lies, and the move begins anew. Apache
-//! Kafka, which has these names and this order from, does the same if it starts in between.
+//! This makes a crash at any point recoverable. If the metadata names the future replica's directory, that
+//! replica is complete, and startup finishes steps 3 and 4. Otherwise the old log is authoritative and the
+//! move starts again. The names and the order are Apache Kafka's, so Kafka recovers an interrupted move the
+//! same way.
 //!
-//! A move that fails is given up: the copy is out of the way, or the metadata says the old directory again, before the log
-//! goes on there.
+//! A failed move is abandoned: before the log continues in the old directory, the future replica is discarded
+//! or the metadata names the old directory again.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -35,35 +37,35 @@ use storage::log::{Log, Removal};
 use super::home::Home;
 use super::{Partition, State, leftovers};
 
-/// Copied while others wait.
+/// Most bytes left to copy while requests are blocked.
 const REST_BYTES_MAX: u64 = 4 << 20;
-/// Between two looks at what was appended since, or at a compaction that is to end first.
+/// The pause between rounds of copying new appends, or of waiting for a compaction to finish.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
-/// Until the last flush of a log has ended.
+/// How often to poll for the log's last flush to complete.
 const FLUSH_STEP: Duration = Duration::from_micros(200);
 
-/// Why a move ends early.
-const CALLED_OFF: &str = "called off";
+/// The error text of a cancelled move.
+const CALLED_OFF: &str = "the move was cancelled";
 
-/// What a partition knows of its moves.
+/// A partition's move state.
 #[derive(Default)]
 pub(super) struct Moving {
     wanted: RefCell<Option<Rc<Move>>>,
-    /// The log is closed for a moment.
+    /// True while the log is closed for the switch to the new directory.
     pub(super) rests: Cell<bool>,
 }
 
-/// Where a partition goes, and how far it is.
+/// The destination and progress of a move.
 pub(crate) struct Move {
     pub(crate) to: Rc<Home>,
-    /// Of the copy.
+    /// The directory name of the future replica.
     folder: String,
-    /// How much of the log the copy has, or a little more.
+    /// Bytes copied so far; may slightly exceed the future replica's size.
     pub(crate) copied_bytes: Cell<u64>,
-    /// The copy is being made: compaction rests.
+    /// True once copying has started. Compaction pauses meanwhile.
     is_under_way: Cell<bool>,
     is_called_off: Cell<bool>,
-    /// The metadata may say the new directory.
+    /// True once the metadata may name the new directory.
     is_decided: Cell<bool>,
 }
 
@@ -78,12 +80,12 @@ impl Move {
         }
     }
 
-    /// Before the metadata says the new directory this ends it; afterwards it is too late.
+    /// Cancels the move. Has no effect once the metadata names the new directory.
     pub(crate) fn call_off(&self) {
         self.is_called_off.set(true);
     }
 
-    /// About how many offsets the copy lacks: it is made from the oldest segment on.
+    /// The future replica's approximate offset lag. Segments are copied oldest first.
     pub(crate) fn lag(&self, log: &Log) -> i64 {
         let mut left = self.copied_bytes.get();
         let missing = log.segments().into_iter().find(|segment| {
@@ -98,7 +100,7 @@ impl Move {
         self.is_called_off.get()
     }
 
-    /// It is too late to call it off.
+    /// Whether it is too late to cancel the move.
     pub(crate) fn is_decided(&self) -> bool {
         self.is_decided.get()
     }
@@ -109,7 +111,7 @@ impl Move {
 }
 
 impl Partition {
-    /// The move that is wanted or under way.
+    /// The move that is requested or in progress.
     pub(crate) fn moving(&self) -> Option<Rc<Move>> {
         self.moving.wanted.borrow().clone()
     }
@@ -128,17 +130,17 @@ impl Partition {
         wanted
     }
 
-    /// Unless another is wanted by now.
+    /// Clears a finished move, unless another has been requested since.
     pub(crate) fn move_is_over(&self, ended: &Rc<Move>) {
         self.moving.wanted.borrow_mut().take_if(|it| Rc::ptr_eq(it, ended));
     }
 
-    /// A copy is being made.
+    /// Whether the log is being copied to another directory.
     pub(crate) fn is_copied(&self) -> bool {
         self.moving.wanted.borrow().as_ref().is_some_and(|it| it.is_under_way.get())
     }
 
-    /// Whether the log is served by another one now, or soon.
+    /// Whether `log` has been replaced by another instance, or is about to be.
     pub(crate) fn has_left(&self, log: &Rc<Log>) -> bool {
         match &*self.state.borrow() {
             State::Open(now) => !Rc::ptr_eq(now, log),
@@ -153,18 +155,19 @@ impl Partition {
         }
     }
 
-    /// The broker stops: what is to be closed is open again when this returns.
+    /// Cancels any move at shutdown, and waits until a log that was closed for the move is open again, so
+    /// that it can be closed normally.
     pub(super) async fn end_move(self: &Rc<Self>) {
         if let Some(it) = self.moving() {
             it.call_off();
         }
         if self.moving.rests.get() {
-            // If it cannot be opened, that was said.
+            // A failure to open has already been logged.
             let _ = self.opened().await;
         }
     }
 
-    /// Copies the log while it is in use, until little is missing.
+    /// Copies the log while it is in use, until little is left.
     pub(crate) async fn copy(self: &Rc<Self>, it: &Rc<Move>) -> Result<Copy, Error> {
         it.check()?;
         it.is_under_way.set(true);
@@ -182,8 +185,9 @@ impl Partition {
         }
     }
 
-    /// Takes copies that earlier moves have left out of the way: a start must not take one of them for this one. So, too, a
-    /// folder in the partition's place that is not its own: of a topic that was deleted while this directory was away, say.
+    /// Clears the destination. Future replicas of earlier moves are discarded, so that startup cannot mistake
+    /// one for this move's. A directory with the partition's name and another topic id becomes a stray; its
+    /// topic may have been deleted while this log directory was offline.
     async fn clear_place(&self, it: &Move) -> Result<(), Error> {
         leftovers::set_stale_aside(&*it.to.disk, &self.dir).await?;
         for (name, folder) in list_partitions(&*it.to.disk).await?.set_aside {
@@ -195,17 +199,18 @@ impl Partition {
         Ok(())
     }
 
-    /// Closes the log. Whoever asks for it from now on waits until [`Self::go_on`]; if this fails, nobody does.
+    /// Closes the log for the switch. Requests wait from now until [`Self::resume_in`], unless this fails.
     pub(crate) async fn rest(self: &Rc<Self>, it: &Move) -> Result<(Rc<Log>, Entry), Error> {
         it.check()?;
         let Some(log) = self.log() else { return Err(Error::Fenced("the log is not open".to_owned())) };
         *self.state.borrow_mut() = State::Opening(Vec::new());
         self.moving.rests.set(true);
-        // Order: what was appended is flushed by who is at it.
+        // Order: let the group commit finish flushing what was appended.
         while log.is_scheduled() {
             host().sleep(FLUSH_STEP).await;
         }
-        // Order: a log that fails to close is opened again from its files, which must not lack anything.
+        // Order: fsync first, because a log that fails to close is reopened from its files, which must be
+        // complete.
         let synced = if log.is_stalled() { Err(Error::Full) } else { log.sync().await };
         if let Err(error) = synced {
             self.serve(State::Open(log.clone()), &Ok(log));
@@ -223,14 +228,14 @@ impl Partition {
                 Err(error)
             }
             Err(error) => {
-                // What is durable is still read.
+                // Keep serving reads of the durable records.
                 self.serve(State::Open(log.clone()), &Ok(log));
                 Err(error)
             }
         }
     }
 
-    /// Opens the log there, and lets those go on who wait.
+    /// Opens the log in the given log directory and releases the waiting requests.
     pub(crate) async fn go_on(self: &Rc<Self>, home: Rc<Home>, entry: Entry) {
         let before = self.home.replace(home.clone());
         if !Rc::ptr_eq(&before, &home) {
@@ -248,12 +253,14 @@ impl Partition {
         self.clone().open(Some(entry)).await;
     }
 
-    /// Nobody can say where the log goes on. A start can.
+    /// Takes the partition offline, because it is unclear which directory is authoritative. The next start
+    /// resolves that.
     pub(crate) fn stay_away(&self, error: &Error) {
         self.serve(State::Offline(error.clone()), &Err(error.clone()));
     }
 
-    /// Steps 3 and 4. If that fails, the old folder is where it was, unless that fails too: then the second is true.
+    /// Performs steps 3 and 4. On failure the old directory is restored; the error's flag is true if that is
+    /// not certain.
     pub(crate) async fn change_places(&self, it: &Move) -> Result<(), (Error, bool)> {
         let (old, folder) = (self.home().disk.clone(), self.dir.folder());
         let aside = self.aside();
@@ -266,7 +273,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Takes the copy out of the way.
+    /// Discards the future replica.
     pub(crate) async fn discard(&self, it: &Move) -> Result<(), Error> {
         self.set_aside_copy(&it.to.disk, &it.folder).await
     }
@@ -283,7 +290,7 @@ impl Partition {
     }
 }
 
-/// After each step everybody else has a turn, and it may be over.
+/// After each copy step, records progress, yields to other tasks and checks for cancellation.
 fn pause(it: &Rc<Move>) -> Pause {
     let it = it.clone();
     Rc::new(move |bytes| {

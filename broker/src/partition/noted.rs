@@ -1,5 +1,6 @@
-//! Kafka's checkpoint files, which say of each partition where its log begins and up to where it is on stable storage. They speak
-//! for the logs that no catalogue tells of: those that Apache Kafka wrote, and ours if the catalogue is lost.
+//! Reads Kafka's checkpoint files, which hold each partition's log start offset and recovery point. They are
+//! used for logs that no catalogue describes: those written by Apache Kafka, and ours if the catalogue is
+//! lost.
 
 use std::collections::BTreeMap;
 
@@ -11,21 +12,21 @@ use storage::disk::Disk;
 use storage::format::{LOG_STARTS, RECOVERY_POINTS};
 use storage::log::LogDir;
 
-/// For any number of partitions that fits a broker they are far smaller.
+/// Far above the size of a checkpoint file for any number of partitions that a broker can hold.
 const FILE_BYTES_MAX: usize = 64 << 20;
 
-/// What the files say of one partition.
+/// The checkpointed offsets of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Noted {
     pub(crate) topic: String,
     pub(crate) partition: i32,
     pub(crate) start_offset: i64,
-    /// 0: not known.
+    /// 0 if unknown.
     pub(crate) recovery_point: i64,
 }
 
 impl Noted {
-    /// In the form of a catalogue's entry: without segments, it stands for these files.
+    /// Converts to a catalogue entry. An entry without segments marks that it came from the checkpoint files.
     pub(crate) fn entry(&self, dir: &LogDir) -> Entry {
         Entry {
             topic: dir.topic.clone(),
@@ -38,7 +39,8 @@ impl Noted {
     }
 }
 
-/// What the files of a directory say, by folder. Recovery points are only of use if whoever ran last has kept them.
+/// Reads a log directory's checkpoint files, keyed by partition directory name. Recovery points are valid
+/// only if the previous broker maintained them.
 pub(crate) async fn read(disk: &dyn Disk, points_hold: bool) -> Result<BTreeMap<String, Noted>, Error> {
     let mut all: BTreeMap<String, Noted> = BTreeMap::new();
     let points = if points_hold { lines(disk, RECOVERY_POINTS).await? } else { Vec::new() };
@@ -59,7 +61,7 @@ async fn lines(disk: &dyn Disk, file: &str) -> Result<Vec<PartitionOffset>, Erro
     let read = read_whole(disk, file, FILE_BYTES_MAX).await;
     let Some(bytes) = read? else { return Ok(Vec::new()) };
     Ok(parse_offsets(&bytes).unwrap_or_else(|damage| {
-        tracing::warn!(file, %damage, "cannot be read; logs that no catalogue tells of begin with their first segment");
+        tracing::warn!(file, %damage, "the checkpoint file is corrupt; logs that are not in a catalogue start at their first segment");
         Vec::new()
     }))
 }

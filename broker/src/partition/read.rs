@@ -1,4 +1,4 @@
-//! Leader side of fetch: what a consumer or a follower may read of a partition.
+//! The leader's side of Fetch: reads what a consumer or follower may see of a partition.
 
 use std::rc::Rc;
 
@@ -13,68 +13,69 @@ use storage::log::{Log, ReadOutcome, Slices};
 
 use super::{Partition, error_code};
 
-/// What one partition of a fetch asks for.
+/// The parameters of a fetch for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ask {
     pub(crate) offset: i64,
-    /// -1: the caller does not check.
+    /// The caller's current leader epoch; -1 skips the check.
     pub(crate) leader_epoch: i32,
-    /// -1: no check for diverging histories.
+    /// The epoch of the caller's last batch; -1 skips the divergence check.
     pub(crate) last_fetched_epoch: i32,
-    /// By a broker that holds a replica, or says so.
+    /// Set if the caller identifies itself as a follower.
     pub(crate) follower: Option<Fetched>,
-    /// That broker is told how things stand, and gets no records now.
+    /// A throttled follower gets the partition's offsets but no records.
     pub(crate) is_throttled: bool,
-    /// Only records of no open or aborted transaction.
+    /// Whether the isolation level is `read_committed`.
     pub(crate) committed: bool,
-    /// Another broker whose copy is nearer to the reader; -1 for none.
+    /// A broker whose replica is closer to the consumer; -1 for none.
     pub(crate) near: i32,
 }
 
-/// Who reads, as far as it matters up to where.
+/// The kind of reader, which determines the offset up to which it may read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reader {
     Consumer {
         committed: bool,
     },
-    /// A broker with a replica: it gets all that was appended, so that its fsync overlaps with the leader's.
+    /// A follower reads everything appended, so that its fsync overlaps with the leader's.
     Follower,
 }
 
-/// The result of a read. Only a read that needs the disk, or a log that is not open yet, costs a future.
+/// The result of a read. A future is allocated only if the read needs the disk or the log is not open yet.
 pub(crate) enum Outcome {
     Now(Found),
     Later(LocalFuture<'static, Found>),
 }
 
-/// What one partition answers.
+/// The result of a fetch for one partition.
 #[derive(Clone, Debug)]
 pub(crate) struct Found {
     pub(crate) error: ErrorCode,
     pub(crate) high_watermark: i64,
     pub(crate) last_stable_offset: i64,
     pub(crate) log_start_offset: i64,
-    /// Up to where followers can read.
+    /// The offset up to which followers can read.
     pub(crate) end_offset: i64,
     pub(crate) diverging: Option<Diverging>,
-    /// A copy to read from instead of this one; -1 for none.
+    /// The preferred read replica; -1 for none.
     pub(crate) preferred: i32,
-    /// Those that touch what was read, for who reads committed records only.
+    /// The aborted transactions that overlap the records; only for `read_committed`.
     pub(crate) aborted: Option<Vec<AbortedTransaction>>,
     pub(crate) parts: Vec<Bytes>,
     pub(crate) bytes: usize,
-    /// There is more than the limits let through: to wait would bring nothing.
+    /// More records are available than the size limits allow, so waiting would add nothing.
     pub(crate) is_cut: bool,
 }
 
-/// Where the leader's history parts from the caller's.
+/// The epoch and offset at which the leader's log diverges from the caller's.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Diverging {
     pub(crate) epoch: i32,
     pub(crate) end_offset: i64,
 }
 
-/// Whole batches from `offset` on and below `end`; the first batch whatever its size, if `first`.
+/// Selects complete batches from `offset` up to `end`. If `first` is set, the first batch is returned
+/// regardless of its size.
 #[derive(Clone, Copy)]
 struct Range {
     offset: i64,
@@ -111,19 +112,19 @@ impl Found {
         }
     }
 
-    /// Whether it ends a fetch's wait even without records.
+    /// Whether this result completes a waiting fetch even without records.
     pub(crate) fn is_urgent(&self) -> bool {
         self.error.is_err() || self.diverging.is_some() || self.preferred >= 0
     }
 
     fn with_records(self, slices: Slices, aborted: Option<Vec<AbortedTransaction>>, range: Range) -> Self {
-        // Others may have left no room for even one batch. Without them there would be one, if there is any.
+        // An empty result counts as limited only if other partitions left too small a share for one batch.
         let had_room = slices.bytes > 0 || (!range.first && range.bytes_max > Some(0));
         let is_cut = slices.next_offset < range.end && range.offset < range.end && had_room;
         Self { is_cut, parts: slices.parts, bytes: slices.bytes, aborted, ..self }
     }
 
-    /// Up to where the partition can be read by one who asks so.
+    /// The offset up to which this fetch may read.
     pub(crate) fn end_for(&self, ask: &Ask) -> i64 {
         match ask.follower {
             Some(_) => self.end_offset,
@@ -134,7 +135,7 @@ impl Found {
 }
 
 impl Partition {
-    /// Up to where a reader can read.
+    /// The offset up to which `reader` may read.
     pub(crate) fn readable_end(&self, log: &Log, reader: Reader) -> i64 {
         match reader {
             // A fenced log has dropped its pending batches.
@@ -145,7 +146,7 @@ impl Partition {
         }
     }
 
-    /// Fences callers that know another leader epoch. -1 skips the check.
+    /// Rejects a caller whose leader epoch differs from this one. -1 skips the check.
     pub(crate) fn check_leader_epoch(&self, asked: i32) -> Result<(), ErrorCode> {
         match asked {
             -1 => Ok(()),
@@ -155,13 +156,13 @@ impl Partition {
         }
     }
 
-    /// No more than so many bytes can be read from an offset on. Counted up to `bytes_max`.
+    /// An upper bound on the bytes readable from `offset`, capped at `bytes_max`.
     pub(crate) fn bytes_from(&self, offset: i64, bytes_max: usize) -> usize {
         self.log().map_or(bytes_max, |log| log.bytes_from(offset, bytes_max))
     }
 
-    /// Reads whole batches from an offset; the first batch whole, whatever its size, if `first`. No limit of
-    /// bytes that makes sense is none to read by.
+    /// Reads complete batches. If `first` is set, the first batch is returned regardless of its size.
+    /// `bytes_max` is `None` if the request's limit is invalid, which fails the read if there are records.
     pub(crate) fn read(self: &Rc<Self>, ask: Ask, bytes_max: Option<usize>, first: bool) -> Outcome {
         let Some(log) = self.log() else {
             return Outcome::Later(self.clone().open_and_read(ask, bytes_max, first));
@@ -198,7 +199,7 @@ impl Partition {
         })
     }
 
-    /// Everything of a response but the records.
+    /// Validates the fetch and builds its result without the records.
     fn check_read(self: &Rc<Self>, log: &Log, ask: Ask) -> Result<Found, ErrorCode> {
         self.check_leader_epoch(ask.leader_epoch)?;
         if ask.last_fetched_epoch >= 0
@@ -206,11 +207,12 @@ impl Partition {
         {
             return Ok(Found { diverging, ..Found::nothing(self, log) });
         }
-        // Order: what a follower has of another history says nothing.
+        // Order: check divergence first, because a diverged follower's offset proves nothing.
         if let Some(fetched) = ask.follower
             && let Err(error) = self.serve_follower(log, fetched)
         {
-            // Kafka: who is no replica may know more than the leader, unless it names no epoch at all.
+            // Kafka: a broker that is not a replica may have newer metadata than the leader, unless it sent
+            // no epoch.
             let is_stranger = error == ErrorCode::UNKNOWN_LEADER_EPOCH && ask.leader_epoch < 0;
             return Err(if is_stranger { ErrorCode::NOT_LEADER_OR_FOLLOWER } else { error });
         }
@@ -245,10 +247,10 @@ impl Partition {
         Found::refused(error)
     }
 
-    /// Takes in how far a broker is that follows.
+    /// Records a follower's fetch position, and proposes adding it to the ISR if it has caught up.
     fn serve_follower(self: &Rc<Self>, log: &Log, fetched: Fetched) -> Result<(), ErrorCode> {
         self.check_led()?;
-        // Who is beyond the end has other records, not all of these.
+        // A follower beyond the log end offset has different records, so it is not caught up.
         if fetched.offset > log.end_offset() && !self.is_alone() {
             return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
         }
@@ -258,7 +260,8 @@ impl Partition {
         Ok(())
     }
 
-    /// What a reader hears whose read failed. Unless the log is closed or gone, whoever runs the broker hears of it, too.
+    /// Returns the error code for a failed read. If the log is still open, also logs the failure and repairs
+    /// corruption.
     pub(crate) async fn unreadable(self: &Rc<Self>, log: &Rc<Log>, error: &Error) -> ErrorCode {
         let is_open = self.log().is_some_and(|now| Rc::ptr_eq(&now, log));
         let is_fault = matches!(error, Error::Io { .. } | Error::Short { .. } | Error::Corrupt { .. });
@@ -266,7 +269,7 @@ impl Partition {
             self.repair_if_damaged(error);
         }
         let home = self.home();
-        // Of a directory that fails, one line tells of all its logs.
+        // If the entire log directory has failed, one line covers all its logs.
         if is_open && is_fault && home.may_tell_of_shortage() && !home.fails().await {
             tracing::error!(partition = %self.dir, %error, "records cannot be read");
         }
@@ -299,7 +302,7 @@ fn read_ahead(log: &Rc<Log>) {
     }
 }
 
-/// The aborted transactions that a reader has to leave out of what was read from `offset` on.
+/// The aborted transactions that a consumer must filter out of the records read from `offset`.
 async fn aborted_in(log: &Rc<Log>, offset: i64, slices: &Slices) -> Result<Vec<AbortedTransaction>, Error> {
     if slices.bytes == 0 {
         return Ok(Vec::new());
@@ -311,7 +314,7 @@ async fn aborted_in(log: &Rc<Log>, offset: i64, slices: &Slices) -> Result<Vec<A
         .collect())
 }
 
-/// Keeps the whole batches at the front that have no more bytes than that; how many bytes they have.
+/// Truncates `parts` to the leading complete batches that fit in `bytes_max`, and returns their size.
 pub(crate) fn keep(parts: &mut Vec<Bytes>, bytes_max: usize) -> usize {
     // `part` is the first one that reaches beyond `kept`, and `skipped` the bytes before it.
     let (mut kept, mut part, mut skipped) = (0, 0, 0);
@@ -332,7 +335,7 @@ pub(crate) fn keep(parts: &mut Vec<Bytes>, bytes_max: usize) -> usize {
     kept
 }
 
-/// The length of the batch at a place; parts may end anywhere, also within its header.
+/// The length of the batch at byte position `at`. A part may end anywhere, even inside the batch header.
 fn batch_bytes(parts: &[Bytes], at: usize) -> Option<usize> {
     let mut left = at + 8;
     let mut length = [0; 4];
@@ -350,7 +353,7 @@ fn batch_bytes(parts: &[Bytes], at: usize) -> Option<usize> {
     None
 }
 
-/// Kafka: the caller's last epoch ends earlier here than where it wants to go on (KIP-595).
+/// Kafka: the logs diverge if the caller's last epoch ends here before its fetch offset (KIP-595).
 fn diverging(log: &Log, ask: Ask) -> Result<Option<Diverging>, ErrorCode> {
     let Some((epoch, end_offset)) = log.end_offset_for_epoch(ask.last_fetched_epoch) else {
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);

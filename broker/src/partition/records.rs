@@ -1,4 +1,4 @@
-//! Reads a log of ours from its start, record by record: what an internal topic keeps.
+//! Reads the log of an internal topic from its start, record by record.
 
 use std::rc::Rc;
 
@@ -12,12 +12,12 @@ use storage::Error;
 use storage::log::{Log, ReadOutcome};
 
 const READ_BYTES: usize = 256 << 10;
-/// A batch unfolds to no more than this.
+/// The most bytes that a batch may decompress to.
 pub(crate) const BATCH_BYTES_MAX: usize = 64 << 20;
-/// After so much work whatever else this core has to do comes first.
+/// The reader yields to the core's other tasks after working this long.
 pub(crate) const STEP_NS: u64 = 50_000;
 
-/// Why a log of ours cannot be read.
+/// Why an internal log cannot be read.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ReadError {
     #[error("{0}")]
@@ -26,10 +26,10 @@ pub(crate) enum ReadError {
     Batch { offset: i64, why: String },
 }
 
-/// What a log of ours is made of.
+/// An item of an internal log.
 pub(crate) enum Found<'a> {
     Record(Placed<'a>),
-    /// The end of a producer's transaction.
+    /// A transaction's commit or abort marker.
     Marker {
         offset: i64,
         producer_id: i64,
@@ -37,15 +37,15 @@ pub(crate) enum Found<'a> {
     },
 }
 
-/// A record where it lies.
+/// A record with its offset, borrowed from the read buffer.
 pub(crate) struct Placed<'a> {
     pub(crate) offset: i64,
     pub(crate) record: Record<'a>,
-    /// Whose transaction it belongs to.
+    /// The producer id, if the record is transactional.
     pub(crate) in_transaction_of: Option<i64>,
 }
 
-/// Gives everything durable to `each`, in order, until it says no.
+/// Passes every durable record and marker to `each`, in order, until it returns an error.
 pub(crate) async fn each_record<E: From<ReadError>>(
     log: &Rc<Log>,
     mut each: impl FnMut(Found<'_>) -> Result<(), E>,
@@ -55,8 +55,8 @@ pub(crate) async fn each_record<E: From<ReadError>>(
     each_batch(log, log.start_offset(), i64::MAX, each).await
 }
 
-/// Gives the batches from one offset to another to `each`, as far as they are durable, until it says no. The first may
-/// begin before that.
+/// Passes the durable batches between `from` and `to` to `each`, until it returns an error. The first batch
+/// may start before `from`.
 pub(crate) async fn each_batch<E: From<ReadError>>(
     log: &Rc<Log>,
     from: i64,

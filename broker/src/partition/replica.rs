@@ -1,5 +1,5 @@
-//! What a partition is to a cluster that has more than one copy of it: led here, or followed. Up to its high watermark all copies that
-//! count have it; a partition that only this broker has needs none of this, and its high watermark is what is on stable storage.
+//! A partition's replication state: its role as leader or follower, its ISR and its high watermark. A
+//! partition with a single replica needs none of this; its high watermark is its durable offset.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -16,23 +16,23 @@ use super::waiters::{Wait, Waiters};
 use super::{Partition, error_code};
 use crate::patience::now_ms;
 
-/// Of a partition that has, or may get, other copies.
+/// The state of a partition that has, or may get, other replicas.
 pub(crate) struct Replica {
     role: RefCell<Role>,
     high_watermark: Cell<i64>,
     waiters: Rc<Waiters>,
-    /// As last seen, to report changes.
+    /// The last ISR seen, kept to report changes.
     isr: RefCell<Vec<i32>>,
-    /// Who may join the replicas in sync.
+    /// The metadata image, which determines the brokers that may join the ISR.
     image: Rc<RefCell<Image>>,
     lag_max_ms: i64,
 }
 
 enum Role {
-    /// With what is known of the others, once the log is open.
+    /// Holds the followers' progress once the log is open.
     Leader(Option<Box<Leadership>>),
     Follower {
-        /// The high watermark, as the leader last said.
+        /// The high watermark that the leader last reported.
         leaders: i64,
     },
 }
@@ -43,7 +43,7 @@ impl Replica {
         leadership.proposed().map(<[i32]>::to_vec)
     }
 
-    /// Whether a broker is there and is still the one that fetched.
+    /// Returns a check of whether a broker is active and still has the broker epoch with which it fetched.
     fn may_join(&self) -> impl Fn(i32, i64) -> bool {
         let image = self.image.borrow();
         move |id, epoch| {
@@ -54,7 +54,7 @@ impl Replica {
 }
 
 impl Partition {
-    /// What a partition is that was just made.
+    /// Sets the initial role of a newly created partition.
     pub(crate) fn take_role(
         &self,
         registered: &Registered,
@@ -69,7 +69,7 @@ impl Partition {
         }
     }
 
-    /// The metadata says something new of who has the partition, and who leads.
+    /// Applies a metadata change to the partition's replicas, ISR or leader.
     pub(crate) fn follow(
         self: &Rc<Self>,
         registered: &Registered,
@@ -85,7 +85,7 @@ impl Partition {
             && is_new_epoch
             && let Some(log) = self.log()
         {
-            // Kafka: a leader's epoch begins with its leadership, not with its first batch.
+            // Kafka: a leader epoch starts with the leadership, not with its first batch.
             log.assign_epoch(registered.leader_epoch);
         }
         let replica = self.replica.borrow().clone();
@@ -99,7 +99,8 @@ impl Partition {
         self.configure_log();
         let proposed = replica.proposed_isr();
         if !is_led {
-            // What the leader has said still holds, and it says so only once.
+            // An existing follower keeps the leader's high watermark, which is still valid and is reported
+            // only once.
             if was_led {
                 *replica.role.borrow_mut() = Role::Follower { leaders: -1 };
             }
@@ -117,7 +118,8 @@ impl Partition {
         self.advance();
     }
 
-    /// A leader goes by its own view, which the controller's response may have put ahead of the metadata.
+    /// Records the ISR and reports changes. A leader uses its own view, which an AlterPartition response may
+    /// have put ahead of the metadata.
     fn note_isr(&self, replica: &Replica, registered: &[i32], proposed: Option<&[i32]>) {
         let isr = match &*replica.role.borrow() {
             Role::Leader(Some(leadership)) => leadership.isr().to_vec(),
@@ -129,7 +131,7 @@ impl Partition {
         }
     }
 
-    /// It has other copies from now on.
+    /// Creates the replication state when the partition gets other replicas.
     fn replicate(&self, registered: &Registered, image: &Rc<RefCell<Image>>, lag_max_ms: i64) {
         let log = self.log();
         let role = match (self.is_led.get(), &log) {
@@ -137,7 +139,7 @@ impl Partition {
             (true, None) => Role::Leader(None),
             (true, Some(log)) => Role::Leader(Some(self.leadership(log, registered, registered.leader))),
         };
-        // What was alone until now had everything that counts.
+        // Until now this was the only replica, so everything durable was committed.
         let high_watermark = log.map_or(0, |log| log.durable_offset());
         *self.replica.borrow_mut() = Some(Rc::new(Replica {
             role: RefCell::new(role),
@@ -150,15 +152,16 @@ impl Partition {
     }
 
     fn leadership(&self, log: &Log, registered: &Registered, node_id: i32) -> Box<Leadership> {
-        // Followers may have its pending records from the previous leader, and their fetch offsets will count.
+        // Keep the pending records: followers may have them from the previous leader, and their fetch offsets
+        // will count.
         log.keep_appended();
         Box::new(Leadership::begin(registered, node_id, log.end_offset(), now_ms()))
     }
 
-    /// The log is open: whoever leads begins to do so.
+    /// Initializes replication once the log is open, and starts the leadership if this broker is the leader.
     pub(super) fn begin_replica(&self, log: &Rc<Log>) {
         let Some(replica) = self.replica.borrow().clone() else { return };
-        // Its role may have changed while it was opened.
+        // The role may have changed while the log was being opened.
         self.configure_log();
         let noted = self.home().high_watermarks.borrow().get(&self.dir.folder()).copied().unwrap_or(0);
         let known = replica.high_watermark.get().max(noted);
@@ -169,7 +172,7 @@ impl Partition {
         }
     }
 
-    /// From the log's end on, and with nothing known of the others.
+    /// Starts the leadership at the log end offset, with no follower progress known.
     pub(super) fn begin_to_lead(&self, log: &Log) {
         log.assign_epoch(self.leader_epoch.get());
         let Some(replica) = self.replica.borrow().clone() else { return };
@@ -181,7 +184,7 @@ impl Partition {
         }
     }
 
-    /// Up to where everybody has it who counts: what consumers may see.
+    /// The offset below which the entire ISR has the records, and up to which consumers may read.
     pub(crate) fn high_watermark(&self, log: &Log) -> i64 {
         match &*self.replica.borrow() {
             None => log.durable_offset(),
@@ -189,7 +192,7 @@ impl Partition {
         }
     }
 
-    /// Below it no copy has records any more, of brokers that are there.
+    /// The lowest log start offset among the replicas on unfenced brokers.
     pub(crate) fn low_watermark(&self, log: &Log) -> i64 {
         let Some(replica) = self.replica.borrow().clone() else { return log.start_offset() };
         let (role, image) = (replica.role.borrow(), replica.image.borrow());
@@ -198,21 +201,22 @@ impl Partition {
         leadership.low_watermark(log.saved_start_offset(), is_there)
     }
 
-    /// It is followed, and has all that its leader last said everybody has.
+    /// Whether this follower has reached the high watermark that its leader last reported.
     pub(crate) fn has_caught_up(&self) -> bool {
         let (Some(replica), Some(log)) = (self.replica.borrow().clone(), self.log()) else { return false };
         let role = replica.role.borrow();
         matches!(&*role, Role::Follower { leaders } if (0..=log.durable_offset()).contains(leaders))
     }
 
-    /// Something could not be read. Unless nobody else is in sync: then what is sound of this copy is the best there is.
+    /// Starts a repair if a read error shows corruption or a lost file.
     pub(crate) fn repair_if_damaged(self: &Rc<Self>, error: &Error) {
         if matches!(error, Error::Corrupt { .. }) || self.log().is_some_and(|log| log.has_lost_file(error)) {
             self.repair();
         }
     }
 
-    /// Has the log replaced by what other replicas have, unless no other one is in sync.
+    /// Replaces the log with the other replicas' data. If no other replica is in the ISR, the log is kept,
+    /// because its intact part is the best data left.
     pub(crate) fn repair(self: &Rc<Self>) {
         let Some(replica) = self.replica.borrow().clone() else { return };
         let is_only = matches!(&*replica.role.borrow(), Role::Leader(Some(it)) if it.isr().len() < 2);
@@ -221,17 +225,17 @@ impl Partition {
         }
     }
 
-    /// Nobody else has it, and nobody is waited for.
+    /// Whether this is the partition's only replica.
     pub(crate) fn is_alone(&self) -> bool {
         self.replica.borrow().is_none()
     }
 
-    /// Led by this broker, or refused as Kafka does.
+    /// Fails with NOT_LEADER_OR_FOLLOWER unless this broker is the leader.
     pub(crate) fn check_led(&self) -> Result<(), ErrorCode> {
         if self.is_led.get() && !self.is_cut.get() { Ok(()) } else { Err(ErrorCode::NOT_LEADER_OR_FOLLOWER) }
     }
 
-    /// Whether enough replicas are in sync for what all of them are to have.
+    /// Whether the ISR is large enough for acks=all (`min.insync.replicas`).
     pub(crate) fn has_enough_in_sync(&self) -> bool {
         let Some(replica) = self.replica.borrow().clone() else { return true };
         let role = replica.role.borrow();
@@ -247,13 +251,14 @@ impl Partition {
         Limits { isr_min: usize::try_from(isr_min).unwrap_or(1), lag_max_ms: replica.lag_max_ms }
     }
 
-    /// The wait for the high watermark to reach an offset. None if it has, or if there is no other replica.
+    /// Registers a wait for the high watermark to reach an offset. `None` if it already has, or if there is
+    /// no other replica.
     pub(super) fn replica_wait(&self, log: &Log, next_offset: i64) -> Option<Wait> {
         let replica = self.replica.borrow().clone()?;
         (self.high_watermark(log) < next_offset).then(|| replica.waiters.wait(next_offset))
     }
 
-    /// Resolves when all who count have everything below an offset that is durable here, or will be.
+    /// Resolves when the entire ISR has everything below `next_offset`, which is or will be durable here.
     pub(crate) fn replicated(
         self: &Rc<Self>,
         log: &Rc<Log>,
@@ -272,7 +277,7 @@ impl Partition {
         }
     }
 
-    /// As [`Log::durable`], on all copies that count. Ask in the turn of the append.
+    /// Like [`Log::durable`], but for the entire ISR. Call it with no await after the append.
     pub(crate) fn kept(
         self: &Rc<Self>,
         log: &Rc<Log>,
@@ -289,11 +294,12 @@ impl Partition {
         })
     }
 
-    /// Followers, or this log, have come further.
+    /// Recomputes the high watermark after followers or the local log have progressed.
     pub(crate) fn advance(&self) {
         let Some(log) = self.log() else { return };
         let end = log.durable_offset();
-        // Else what it knows of ended transactions would pile up until somebody reads.
+        // Update the log even without replication, or its state of completed transactions would grow until
+        // the next read.
         let Some(replica) = self.replica.borrow().clone() else {
             log.replicated_up_to(end);
             return self.notify_offsets();
@@ -309,7 +315,7 @@ impl Partition {
             Role::Leader(None) => before,
             Role::Follower { leaders } => (*leaders).min(end).max(before),
         };
-        // Invariant: consumers see only what is on stable storage here, however far ahead followers are.
+        // Invariant: consumers see only what is durable here, however far ahead followers are.
         assert!(now >= before, "the high watermark of {} fell from {before} to {now}", self.dir);
         assert!(
             now <= end || self.check_led().is_err(),
@@ -325,7 +331,7 @@ impl Partition {
         self.notify_offsets();
     }
 
-    /// The leader says up to where all have it.
+    /// Applies the high watermark reported by the leader.
     pub(super) fn hear_high_watermark(&self, high_watermark: i64) {
         if let Some(replica) = &*self.replica.borrow()
             && let Role::Follower { leaders } = &mut *replica.role.borrow_mut()
@@ -335,24 +341,24 @@ impl Partition {
         self.advance();
     }
 
-    /// The log was cut, or begins elsewhere.
+    /// Adjusts the high watermark after the log was truncated or restarted at another offset.
     pub(super) fn lower_high_watermark(&self, end_offset: i64) {
         if let Some(replica) = &*self.replica.borrow() {
             let start_offset = self.log().map_or(0, |log| log.start_offset());
             replica.high_watermark.set(replica.high_watermark.get().min(end_offset).max(start_offset));
             if let Role::Follower { leaders } = &mut *replica.role.borrow_mut() {
-                // Without a log nothing has caught up with anything.
+                // Without an open log the follower must not count as caught up.
                 *leaders = if self.log().is_some() { (*leaders).min(end_offset) } else { -1 };
             }
         }
     }
 
-    /// Another broker fetches what it does not have yet. Some: it is to be taken in.
+    /// Records a follower's fetch. Returns an ISR expansion to propose if the follower has caught up.
     pub(crate) fn fetched_by(&self, log: &Log, fetched: Fetched) -> Result<Option<Proposal>, ErrorCode> {
         let Some(replica) = self.replica.borrow().clone() else {
             return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
         };
-        // Kafka: it was on its way while that broker started again.
+        // Kafka: the fetch was sent before that broker restarted.
         let epoch = replica.image.borrow().brokers.get(&fetched.replica_id).map_or(-1, |it| it.epoch);
         if (0..epoch).contains(&fetched.broker_epoch) {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
@@ -362,13 +368,14 @@ impl Partition {
             let Role::Leader(Some(leadership)) = &mut *role else {
                 return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
             };
-            // Kafka: who is no replica is told that it knows more than the leader.
+            // Kafka: a broker that is not a replica gets UNKNOWN_LEADER_EPOCH.
             if !leadership.fetched(fetched, log.durable_offset(), now_ms()) {
                 return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
             }
-            // One whose disk is full joins only if it has nothing left to write.
+            // A follower whose disk is full joins only if it has nothing left to write.
             let (may_join, has_all) = (replica.may_join(), fetched.offset >= log.end_offset());
-            // Elected, one that missed a DeleteRecords would serve the deleted records.
+            // A follower that missed a DeleteRecords must not join: as leader it would serve the deleted
+            // records.
             let has_start = !(0..log.saved_start_offset()).contains(&fetched.log_start_offset);
             let may_join = |id, epoch| {
                 has_start && may_join(id, epoch) && (has_all || !self.is_suspended_on(&replica, id))
@@ -379,7 +386,8 @@ impl Partition {
         Ok(proposal)
     }
 
-    /// A follower had the whole log at each of its fetches until `fetched_ms`, none of which came here.
+    /// Credits a follower as caught up until `fetched_ms`, for the session fetches that skipped this
+    /// partition.
     pub(super) fn follower_was_idle(&self, fetched: Fetched, fetched_ms: i64) {
         if let Some(replica) = &*self.replica.borrow()
             && let Role::Leader(Some(leadership)) = &mut *replica.role.borrow_mut()
@@ -388,7 +396,7 @@ impl Partition {
         }
     }
 
-    /// Whether a follower is in the ISR and stays there, as far as this leader knows.
+    /// Whether a follower is in the ISR and no ISR change is pending.
     pub(crate) fn is_settled_in_isr(&self, replica_id: i32) -> bool {
         let Some(replica) = &*self.replica.borrow() else { return false };
         matches!(&*replica.role.borrow(), Role::Leader(Some(it))
@@ -402,24 +410,24 @@ impl Partition {
         registered().is_some_and(|registered| is_suspended(&image, registered, broker_id))
     }
 
-    /// Whether a replica in sync has what a consumer would read next.
+    /// Whether an ISR follower can serve a consumer at `offset`.
     pub(crate) fn has_follower_at(&self, replica_id: i32, offset: i64) -> bool {
         let Some(replica) = self.replica.borrow().clone() else { return false };
         let role = replica.role.borrow();
         matches!(&*role, Role::Leader(Some(leadership)) if leadership.has_at(replica_id, offset))
     }
 
-    /// Those that are behind for too long are to leave the replicas in sync.
+    /// Returns an ISR shrink to propose if followers have lagged for too long.
     pub(crate) fn shrink(&self) -> Option<Proposal> {
         let (replica, log) = (self.replica.borrow().clone()?, self.log()?);
-        // Order: followers that were idle until the log grew are credited with that time first.
+        // Order: first credit the followers that were idle until the log grew.
         self.notify_offsets();
         let mut role = replica.role.borrow_mut();
         let Role::Leader(Some(leadership)) = &mut *role else { return None };
         leadership.shrink(log.durable_offset(), self.limits_of(&replica), now_ms())
     }
 
-    /// What the controller said to a proposal.
+    /// Applies the controller's response to a proposed ISR change.
     pub(crate) fn conclude(&self, proposal: &Proposal, verdict: Verdict) {
         let Some(replica) = self.replica.borrow().clone() else { return };
         let (proposed, before) = (replica.proposed_isr(), replica.isr.borrow().clone());
@@ -430,7 +438,8 @@ impl Partition {
         self.advance();
     }
 
-    /// Where this leadership began: until all who count have that, nobody can say where the log ends for consumers.
+    /// Whether the high watermark has reached the start of this leader epoch. Until then it may be below what
+    /// consumers have already seen.
     pub(crate) fn knows_its_end(&self, log: &Log) -> bool {
         let Some(replica) = self.replica.borrow().clone() else { return true };
         let role = replica.role.borrow();
@@ -440,7 +449,7 @@ impl Partition {
         }
     }
 
-    /// The broker stops, or the partition goes.
+    /// Fails all waits for the high watermark, at shutdown or when the partition is removed.
     pub(crate) fn end_replica(&self) {
         if let Some(replica) = &*self.replica.borrow() {
             replica.waiters.fail(ErrorCode::NOT_LEADER_OR_FOLLOWER);

@@ -1,4 +1,4 @@
-//! What of a topic's settings its partitions act on.
+//! The topic settings that partitions use.
 
 use cluster::controller::is_internal_topic;
 use cluster::metadata::{CompressionType, Image, TimestampType, TopicConfig};
@@ -10,17 +10,17 @@ use storage::retention::Limits;
 use super::home::Home;
 use crate::config::Config;
 
-/// Kafka: none. It is not held, so this is only to end somewhere.
+/// Kafka: has no such limit. Decompressed bytes are not kept in memory, so this only bounds the work.
 const UNPACKED_BYTES_MAX: usize = i32::MAX as usize;
 
-/// A topic's settings as its partitions use them; replaced as a whole when one changes.
+/// A topic's settings as its partitions use them. Replaced entirely when one setting changes.
 #[derive(Clone, Debug)]
 pub(crate) struct TopicSettings {
     pub(crate) config: TopicConfig,
     is_internal: bool,
-    /// Consumers may be sent to followers.
+    /// Whether consumers may be redirected to followers (KIP-392).
     serves_near: bool,
-    /// What a produced batch is held against.
+    /// The rules by which produced batches are validated.
     pub(crate) rules: Rules,
 }
 
@@ -32,7 +32,8 @@ impl TopicSettings {
         Self { config, is_internal: is_internal_topic(topic), serves_near, rules }
     }
 
-    /// By consumers or followers. The tail of any other log would only be in the way of theirs.
+    /// Whether consumers or followers are expected to read the log's tail. Caching the tails of other logs
+    /// would only evict theirs.
     pub(crate) fn is_read_as_it_grows(&self, is_led: bool, is_alone: bool) -> bool {
         if self.is_internal { is_led && !is_alone } else { is_led || self.serves_near }
     }
@@ -52,7 +53,7 @@ impl TopicSettings {
         }
     }
 
-    /// Kafka: the last segment is never compacted, so it must not last longer than a record may wait for it.
+    /// Kafka: the active segment is never compacted, so it must roll within `max.compaction.lag.ms`.
     fn segment_ms(&self) -> i64 {
         let TopicConfig { segment_ms, max_compaction_lag_ms, cleanup_compact, .. } = self.config;
         if cleanup_compact && max_compaction_lag_ms > 0 {
@@ -62,12 +63,12 @@ impl TopicSettings {
         }
     }
 
-    /// How much of a log is kept.
+    /// The retention limits.
     pub(crate) fn limits(&self) -> Limits {
         if !self.config.cleanup_delete {
             return Limits::default();
         }
-        // Kafka: what is negative is no limit.
+        // Kafka: a negative value means no limit.
         Limits {
             ms: Some(self.config.retention_ms).filter(|ms| *ms >= 0),
             bytes: u64::try_from(self.config.retention_bytes).ok(),

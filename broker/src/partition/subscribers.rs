@@ -1,4 +1,4 @@
-//! The fetch sessions that are subscribed to a partition, and the one place where they are notified.
+//! The fetch sessions that are subscribed to a partition, and the only place where they are notified.
 //!
 //! A notification marks the partition ready in each session's list; a fetch visits only what is ready.
 
@@ -44,7 +44,7 @@ impl ReadyList {
     }
 }
 
-/// A session's interest in one partition. Dropping it unsubscribes.
+/// A session's subscription to one partition. Dropping it unsubscribes.
 pub(crate) struct Subscription {
     partition: Rc<Partition>,
     subscriber: Rc<Subscriber>,
@@ -56,9 +56,9 @@ struct Subscriber {
     is_follower: bool,
     /// Cleared by a notification, so that the slot is listed once.
     is_armed: Cell<bool>,
-    /// The position of a follower that had the whole log when it was last visited.
+    /// The position of a follower that was caught up when the partition was last visited.
     caught_up: Cell<Option<Fetched>>,
-    /// Its index in [`Subscribers::list`].
+    /// This subscriber's index in [`Subscribers::list`].
     position: Cell<usize>,
 }
 
@@ -67,7 +67,7 @@ impl Subscription {
         &self.partition
     }
 
-    /// Asks for the next notification. Call it before the partition is read, so that no change is missed.
+    /// Requests the next notification. Call it before reading the partition, so that no change is missed.
     pub(crate) fn arm(&self) {
         self.partition.credit(&self.subscriber);
         self.subscriber.is_armed.set(true);
@@ -85,7 +85,7 @@ impl Drop for Subscription {
         let (mut list, position) =
             (self.partition.subscribers.list.borrow_mut(), self.subscriber.position.get());
         let removed = list.swap_remove(position);
-        assert!(Rc::ptr_eq(&removed, &self.subscriber), "a subscriber knows its position");
+        assert!(Rc::ptr_eq(&removed, &self.subscriber), "a subscriber's position matches the list");
         if let Some(moved) = list.get(position) {
             moved.position.set(position);
         }
@@ -95,7 +95,7 @@ impl Drop for Subscription {
 #[derive(Default)]
 pub(super) struct Subscribers {
     list: RefCell<Vec<Rc<Subscriber>>>,
-    /// As of the last notification.
+    /// The offsets at the last notification.
     offsets: Cell<Offsets>,
 }
 
@@ -135,8 +135,8 @@ impl Partition {
         self.subscribers.list.borrow().len()
     }
 
-    /// Call after anything that may have moved an offset of the log or the high watermark. If only the end
-    /// for followers moved, consumers are not notified; if nothing moved, nobody is.
+    /// Call after anything that may have moved a log offset or the high watermark. Consumers are not notified
+    /// if only the end offset for followers moved, and no session is if nothing moved.
     pub(crate) fn notify_offsets(&self) {
         if self.subscribers.list.borrow().is_empty() {
             return;

@@ -1,4 +1,4 @@
-//! Where a producer's transaction stands in one partition.
+//! A producer's transaction state in one partition, and writing transaction markers.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -22,30 +22,31 @@ use crate::promise::begun;
 
 /// How long a marker waits for replicas. Short, because it occupies one of the coordinator's connections.
 pub(crate) const MARKER_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long it waits where there is only the local disk.
+/// How long a marker waits for the local disk if there is no other replica.
 const MARKER_TIMEOUT_ALONE: Duration = Duration::from_secs(30);
-/// With so many late markers, those are forgotten that were replicated and never sent again.
+/// When this many markers are tracked, those that have been replicated and were never resent are dropped.
 const LATE_MARKERS_MAX: usize = 1_000;
 
-/// The end of a transaction, as its coordinator decided it.
+/// A transaction's commit or abort marker, as decided by its coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Marker {
     pub(crate) producer: ProducerEpoch,
     pub(crate) is_commit: bool,
     pub(crate) coordinator_epoch: i32,
-    /// The records of the transaction have an epoch below this one: those of the same epoch are of the next transaction (KIP-890).
+    /// Whether the marker bumps the producer epoch (KIP-890). The transaction's records then have a lower
+    /// epoch, and records with the marker's epoch belong to the next transaction.
     pub(crate) raises_epoch: bool,
 }
 
 impl Marker {
-    /// Who wrote the records that it ends, at the latest.
+    /// The highest producer epoch whose records this marker ends.
     pub(crate) fn ended(&self) -> ProducerEpoch {
         ProducerEpoch { epoch: self.producer.epoch.saturating_sub(self.raises_epoch.into()), ..self.producer }
     }
 }
 
-/// Markers in the log that were not reported as replicated yet, by producer id. A coordinator that sends one again
-/// after a timeout waits for the first, so that retries do not fill the log.
+/// Appended markers that have not been reported as replicated yet, by producer id. If a coordinator resends
+/// one after a timeout, it waits for the original, so that retries do not fill the log.
 #[derive(Default)]
 pub(super) struct LateMarkers(RefCell<BTreeMap<i64, AppendedMarker>>);
 
@@ -56,11 +57,12 @@ struct AppendedMarker {
     end_offset: i64,
 }
 
-/// Resolves when the whole ISR has a marker; `None` at the deadline.
+/// Resolves when the entire ISR has a marker; `None` at the deadline.
 pub(crate) type Replication = LocalFuture<'static, Option<Result<(), Error>>>;
 
 impl Partition {
-    /// Whether the producer has a transaction open here, so that its next batch needs nobody's leave. False while the log is closed.
+    /// Whether the producer has an open transaction here, so that its next batch needs no verification by the
+    /// coordinator. False while the log is closed.
     pub(crate) fn has_transaction_of(&self, producer: ProducerEpoch) -> bool {
         let Some(log) = self.log() else { return false };
         let producers = log.producers();
@@ -68,8 +70,8 @@ impl Partition {
         known.is_some_and(|known| known.epoch == producer.epoch && known.transaction_start.is_some())
     }
 
-    /// Begins at once, so that the markers of a transaction share a flush, and resolves when the end is on stable storage.
-    /// To say it twice does no harm.
+    /// Appends a marker and resolves when it is durable. It starts immediately, so that the markers of one
+    /// transaction share a group commit. Repeating a marker is harmless.
     pub(crate) fn end_transaction(
         self: &Rc<Self>,
         marker: Marker,
@@ -97,7 +99,8 @@ impl Partition {
         }
     }
 
-    /// As [`Partition::end_transaction`], of a log that somebody else has in hand. After an error nothing was appended.
+    /// Like [`Partition::end_transaction`], for a caller that already holds the open log. On error nothing
+    /// was appended.
     pub(crate) fn append_marker(
         self: &Rc<Self>,
         log: &Rc<Log>,
@@ -108,7 +111,8 @@ impl Partition {
             Some(appended) => appended,
             None => self.append_new_marker(log, marker)?,
         };
-        // Order: asked in the turn of the append, or the offsets could be another batch's by then.
+        // Order: register with no await after the append, or the offsets could belong to another batch by
+        // then.
         let kept = self.kept(log, appended.end_offset);
         let (this, deadline_ns) = (self.clone(), self.marker_deadline_ns());
         Ok(Box::pin(async move {
@@ -122,7 +126,8 @@ impl Partition {
         }))
     }
 
-    /// Every error but that of the epoch is one after which Kafka's coordinators try again.
+    /// Checks that the marker may be appended. Kafka's coordinators retry all these errors except
+    /// INVALID_PRODUCER_EPOCH.
     fn check_marker(&self, marker: &Marker) -> Result<(), ErrorCode> {
         self.check_led()?;
         if !self.has_enough_in_sync() {
@@ -131,14 +136,14 @@ impl Partition {
         if marker.raises_epoch && self.has_transaction_of(marker.producer) {
             return Err(ErrorCode::INVALID_PRODUCER_EPOCH);
         }
-        // Appended behind the marker, that batch would open a transaction that no coordinator knows.
+        // A queued batch would be appended after the marker and open a transaction that no coordinator knows.
         if self.has_queued_batch_of(marker.producer.producer_id) {
             return Err(ErrorCode::REQUEST_TIMED_OUT);
         }
         Ok(())
     }
 
-    /// The same marker, if it is still the last thing that its producer has in the log.
+    /// An earlier append of the same marker, if it is still the producer's last entry in the log.
     fn appended_before(&self, log: &Log, marker: &Marker) -> Option<AppendedMarker> {
         let late = *self.late_markers.0.borrow().get(&marker.producer.producer_id)?;
         let is_open = log.producers().get(marker.producer.producer_id)?.transaction_start.is_some();
@@ -177,7 +182,7 @@ impl Partition {
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a log needs a folder")]
+#[allow(clippy::disallowed_methods, reason = "a log needs a directory")]
 mod tests {
     use std::sync::Arc;
     use std::{env, fs, process};
@@ -193,7 +198,7 @@ mod tests {
     use crate::partition::home::{Cluster, Home, Place};
     use crate::partition::settings::TopicSettings;
 
-    /// One that no other broker has.
+    /// A partition with a single replica.
     fn alone() -> Rc<Partition> {
         let sources = Sources {
             file: None,

@@ -1,9 +1,9 @@
-//! Truncating a follower's log, and everything outside the log that remembers its offsets.
+//! Truncates a follower's log, and everything outside the log that stores its offsets.
 //!
 //! The log itself drops its producer snapshots, aborted transactions and leader epochs. The high watermark
-//! and the cleaner's checkpoint live in files of the data directory. They are lowered whenever they lie
-//! beyond the log's end, after a truncation and on opening, and the files are rewritten before the next
-//! fetch. So a crash in between finds the log as short as it was, and lowers them again.
+//! and the cleaner checkpoint are stored in files of the log directory. They are lowered whenever they exceed
+//! the log end offset, after a truncation and on opening, and the files are rewritten before the next fetch.
+//! After a crash in between, the log is still as short, so they are lowered again.
 
 use std::io::ErrorKind;
 use std::rc::Rc;
@@ -13,19 +13,19 @@ use storage::log::Log;
 
 use super::Partition;
 
-/// What of a log goes that its leader does not have.
+/// How a follower's log is truncated.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Cut {
-    /// All from this offset on.
+    /// Removes all records from this offset on.
     To(i64),
-    /// Everything; it begins here.
+    /// Removes all records and restarts the log at this offset.
     AnewAt(i64),
 }
 
 impl Partition {
-    /// Nothing is appended meanwhile, even if this broker is to lead from now on.
+    /// Truncates the log. Nothing is appended meanwhile, even if this broker becomes the leader.
     pub(crate) async fn cut(self: &Rc<Self>, log: &Rc<Log>, cut: Cut) -> Result<(), Error> {
-        // Invariant: a leader's log and high watermark never go back.
+        // Invariant: a leader's log end offset and high watermark never decrease.
         assert!(!self.is_led.get(), "only a follower truncates {}", self.dir);
         self.is_cut.set(true);
         self.generation.set(self.generation.get() + 1);
@@ -35,7 +35,7 @@ impl Partition {
         };
         self.is_cut.set(false);
         self.forget_offsets_from(log.end_offset());
-        // The catalogue and the log start offset checkpoint follow at once.
+        // Have the catalogue and the log start offset checkpoint rewritten promptly.
         self.home().recovered.set(true);
         if self.is_led.get() {
             self.begin_to_lead(log);
@@ -56,18 +56,19 @@ impl Partition {
         let may_be_compacted = offset < self.cleaner_checkpoint()
             || (offset < high_watermark && self.settings.borrow().config.cleanup_compact);
         if may_be_compacted && !self.follower.is_electable.get() {
-            tracing::warn!(%partition, offset, high_watermark, "the leader lacks committed records of a compacted log; fetching the whole log again");
+            tracing::warn!(%partition, offset, high_watermark, "the leader lacks committed records of a compacted log; fetching the entire log again");
             return self.cut(log, Cut::AnewAt(0)).await;
         }
         if offset < high_watermark {
             tracing::warn!(%partition, from = end_offset, to = offset, high_watermark, "truncating committed records that the leader lacks");
         } else if offset < end_offset {
-            tracing::info!(%partition, from = end_offset, to = offset, "cut to what its leader has");
+            tracing::info!(%partition, from = end_offset, to = offset, "truncating the log to match the leader");
         }
         self.cut(log, Cut::To(offset)).await
     }
 
-    /// The log now ends at this offset, and other records will follow it than did before.
+    /// Lowers all state outside the log to the new end offset, since the offsets above it will hold different
+    /// records.
     pub(super) fn forget_offsets_from(&self, end_offset: i64) {
         self.follower.truncated();
         self.lower_high_watermark(end_offset);
@@ -84,18 +85,18 @@ impl Partition {
         if let Some(noted) = home.high_watermarks.borrow_mut().get_mut(&folder)
             && *noted > end_offset
         {
-            // No log has this high watermark, so the next collection sees a change and writes the file.
+            // No log has this high watermark, so the next checkpoint sees a change and writes the file.
             *noted = -1;
             self.has_stale_checkpoints.set(true);
         }
     }
 
-    /// Where the compacted part of the log ends.
+    /// The offset at which the compacted part of the log ends.
     pub(crate) fn cleaner_checkpoint(&self) -> i64 {
         self.home().cleaned.borrow().get(&self.dir.folder()).copied().unwrap_or(0)
     }
 
-    /// Changes whenever records are taken from the log's end. `None` while that happens.
+    /// A number that changes with every truncation; `None` during one.
     pub(crate) fn generation(&self) -> Option<u64> {
         (!self.is_cut.get()).then(|| self.generation.get())
     }
@@ -104,7 +105,7 @@ impl Partition {
         self.has_stale_checkpoints.get()
     }
 
-    /// The checkpoint files were rewritten with what was known in this generation.
+    /// Records that the checkpoint files were rewritten with the state of `generation`.
     pub(crate) fn checkpoints_saved(&self, generation: Option<u64>) {
         if generation.is_some() && generation == self.generation() {
             self.has_stale_checkpoints.set(false);

@@ -1,4 +1,4 @@
-//! Who waits for a partition's high watermark to reach which offset.
+//! Tasks that wait for a partition's high watermark to reach an offset.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -8,11 +8,12 @@ use std::task::{Context, Poll, Waker};
 
 use protocol::error_code::ErrorCode;
 
-/// The offset, and a number that makes it unique.
+/// The awaited offset, and a sequence number that makes the key unique.
 type Key = (i64, u64);
 type Outcome = Result<(), ErrorCode>;
 
-/// A wait that is in neither map has succeeded, so it needs no allocation of its own.
+/// The pending and failed waits. A wait that is in neither map has succeeded, so it needs no allocation of
+/// its own.
 #[derive(Default)]
 pub(super) struct Waiters {
     waiting: RefCell<BTreeMap<Key, Waker>>,
@@ -46,7 +47,7 @@ impl Waiters {
     }
 }
 
-/// Leaves nothing behind when it is dropped: some partitions never grow.
+/// A wait for the high watermark. It unregisters on drop, because the high watermark may never advance.
 pub(crate) struct Wait {
     waiters: Rc<Waiters>,
     key: Key,

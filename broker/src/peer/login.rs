@@ -1,4 +1,4 @@
-//! This node logs in at another one.
+//! SASL authentication of this node to another node.
 
 use protocol::api_key::ApiKey;
 use protocol::messages::{
@@ -11,11 +11,11 @@ use crate::promise::aside;
 use crate::security::client::Client;
 use crate::security::nonce;
 
-/// Since which messages come in requests.
+/// The SaslHandshake version to send. From version 1, tokens are wrapped in SaslAuthenticate requests.
 const HANDSHAKE: i16 = 1;
 
 impl Peer {
-    /// If there is anything to log in with.
+    /// Authenticates the connection, if SASL credentials are configured.
     pub(super) async fn log_in(&self, open: &mut Open) -> Result<(), PeerError> {
         let Some(with) = &self.credentials.login else { return Ok(()) };
         let mechanism = with.mechanism.name();
@@ -23,14 +23,14 @@ impl Peer {
         let body = self.exchange(open, ApiKey::SaslHandshake, HANDSHAKE, &request).await?;
         let answer: SaslHandshakeResponse = self.decode(&body, HANDSHAKE)?;
         if answer.error_code != 0 {
-            return Err(self.refused(format!("no {mechanism}, but {}", answer.mechanisms.join(", "))));
+            return Err(self.refused(format!("mechanism {mechanism} is not enabled; the node offers {}", answer.mechanisms.join(", "))));
         }
         let (mut client, mut next) = Client::new(with, nonce(&*host()));
         loop {
             let answer = self.say(open, next).await?;
             let challenge = answer.auth_bytes.clone();
             let step;
-            // To prove that one knows a password takes long on purpose.
+            // Run the step on a helper thread, because SCRAM's password hashing is deliberately slow.
             (client, step) = aside(move || {
                 let step = client.step(&challenge);
                 (client, step)
@@ -40,7 +40,7 @@ impl Peer {
                 Some(message) => next = message,
                 None => {
                     let lasts_ms = u64::try_from(answer.session_lifetime_ms).unwrap_or(0);
-                    // Some time before it is over: another connection takes the place of this one.
+                    // Replace the connection after 85 % of the session lifetime.
                     open.until_ns = (lasts_ms > 0).then(|| host().now_ns() + lasts_ms * 850_000);
                     return Ok(());
                 }

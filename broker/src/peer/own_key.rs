@@ -1,4 +1,5 @@
-//! The certificate that this node shows to others, and whom it trusts. Each new connection goes by what the files hold then.
+//! This node's TLS client certificate and trust store for connections to other nodes. Each new connection
+//! uses the files' current contents.
 
 use std::sync::{Arc, Mutex};
 
@@ -9,21 +10,22 @@ use crate::transport::key::Key;
 use crate::transport::settings::SslSettings;
 use crate::transport::stores::StoreError;
 
-/// One for all peers of all cores. Only helper threads take its lock.
+/// Shared by all peers on all cores. Only helper threads take its lock.
 #[derive(Clone, Debug)]
 pub(crate) struct OwnKey {
-    /// Whose settings it goes by.
+    /// The listener whose `ssl.*` settings apply.
     pub(crate) listener: Arc<str>,
     key: Arc<Mutex<Key<ClientConfig>>>,
 }
 
 impl OwnKey {
-    /// It blocks.
+    /// Loads the stores. Blocks on file I/O.
     pub(crate) fn read(listener: &str, settings: SslSettings) -> Result<Self, StoreError> {
         Ok(Self { listener: listener.into(), key: Arc::new(Mutex::new(Key::of_client(settings)?)) })
     }
 
-    /// What holds now. `settings`: none, if they are as they were. What cannot be read changes nothing.
+    /// Reloads the stores if they have changed, and returns the current configuration. `settings` is `None`
+    /// if they are unchanged. If loading fails, the previous keys stay in use.
     pub(crate) async fn renewed(&self, settings: Option<SslSettings>) -> Arc<ClientConfig> {
         let Self { listener, key } = self.clone();
         aside(move || {
@@ -31,9 +33,10 @@ impl OwnKey {
             let settings = settings.unwrap_or_else(|| (*key.settings).clone());
             match key.renew(settings) {
                 Ok(false) => {}
-                Ok(true) => tracing::info!(%listener, "new keys are in use towards other nodes"),
+                Ok(true) => tracing::info!(%listener, "reloaded the TLS keys for connections to other nodes"),
                 Err(error) => {
-                    tracing::error!(%listener, %error, "new keys cannot be used towards other nodes; the old ones stay");
+                    tracing::error!(%listener, %error, "failed to reload the TLS keys for connections to other nodes; keeping the \
+                         previous keys");
                 }
             }
             key.side.clone()

@@ -1,19 +1,19 @@
-//! The client's side of a login: of the command line, and of brokers among themselves.
+//! The client side of SASL, used by the command line and between nodes.
 
 use super::scram::{self, Hash};
 use super::{oauthbearer, plain};
 use crate::config::sasl::{ClientLogin, Mechanism};
 
-/// What a client says next.
+/// The state of a client's SASL exchange.
 #[derive(Debug)]
 pub(crate) enum Client {
-    /// Nothing but the first message.
+    /// A mechanism that sends only an initial response.
     Once,
     Scram(scram::Client),
 }
 
 impl Client {
-    /// With the first message. `nonce`: printable, and nobody can guess it.
+    /// Starts an exchange and returns the initial response. `nonce` must be printable and unpredictable.
     pub(crate) fn new(login: &ClientLogin, nonce: String) -> (Self, Vec<u8>) {
         let ClientLogin { mechanism, user, password, by_token } = login;
         let scram = |hash| {
@@ -25,7 +25,7 @@ impl Client {
             Mechanism::Plain => {
                 (Self::Once, plain::response(user, password.0.as_deref().unwrap_or_default()))
             }
-            // The token stands where others have their password.
+            // The bearer token is stored in the password field.
             Mechanism::OauthBearer | Mechanism::Gssapi => {
                 (Self::Once, oauthbearer::response(password.0.as_deref().unwrap_or_default().trim()))
             }
@@ -34,11 +34,11 @@ impl Client {
         }
     }
 
-    /// The answer to what the server said; none if nothing more is to be said.
+    /// Returns the response to a server challenge, or `None` when the exchange is complete.
     pub(crate) fn step(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, String> {
         match self {
             Self::Once if challenge.is_empty() => Ok(None),
-            Self::Once => Err(format!("refused: {}", String::from_utf8_lossy(challenge))),
+            Self::Once => Err(format!("the server rejected the credentials: {}", String::from_utf8_lossy(challenge))),
             Self::Scram(client) => client.step(challenge).map_err(str::to_owned),
         }
     }

@@ -1,4 +1,4 @@
-//! One login, from the first message to the last, whichever mechanism it is by.
+//! The server side of one SASL exchange, for any mechanism.
 
 use cluster::metadata::Security;
 
@@ -7,30 +7,30 @@ use super::scram::{self, Credential, Hash};
 use super::{gssapi, oauthbearer, plain};
 use crate::config::sasl::{Gssapi, Mechanism, Sasl};
 
-/// What a token's id proves, and for whom.
+/// Looks up a delegation token by id, returning its identity and SCRAM credential.
 type FindToken<'a> = dyn Fn(&str, Hash) -> Option<(Shown, Credential)> + 'a;
 
-/// What the server's side may look up.
+/// Everything that a server-side mechanism may look up.
 pub(crate) struct Known<'a> {
     pub(crate) sasl: &'a Sasl,
     pub(crate) security: &'a Security,
-    /// A delegation token's owner and what proves that one knows it, by its id.
+    /// Finds a delegation token's owner and credential by token id.
     pub(crate) token: &'a FindToken<'a>,
-    /// The identity provider's keys, if they are there.
+    /// The identity provider's keys, if they are loaded.
     pub(crate) jwks: Option<&'a Jwks>,
-    /// Hears why a token of the identity provider is refused.
+    /// Called with the reason when a bearer token is rejected.
     pub(crate) unfit: &'a dyn Fn(Unfit),
     pub(crate) now_ms: i64,
-    /// Fresh, printable, and not to be guessed.
+    /// A fresh, printable and unpredictable nonce.
     pub(crate) nonce: &'a str,
 }
 
-/// Who a client has shown to be.
+/// The identity that a client has proved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Shown {
     pub(crate) user: String,
     pub(crate) by_token: bool,
-    /// When what it has shown ends.
+    /// When the credential expires.
     pub(crate) until_ms: Option<i64>,
 }
 
@@ -40,19 +40,19 @@ impl Shown {
     }
 }
 
-/// What comes of a client's message: an answer, and who it is if that was the last one.
+/// The result of a client message: a challenge, or the final response with the client's identity.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Step {
     GoesOn(Vec<u8>),
     Done(Vec<u8>, Shown),
 }
 
-/// The login has failed.
+/// A failed authentication.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Refused {
-    /// What the client is told; if none, no more than that.
+    /// The message for the client; `None` for a generic one.
     pub(crate) message: Option<String>,
-    /// For the log only.
+    /// The cause, which is only logged.
     pub(crate) cause: Option<String>,
 }
 
@@ -65,13 +65,13 @@ impl Refused {
         Self { message: Some(message.into()), cause: None }
     }
 
-    /// The client must not learn the cause.
+    /// A failure whose cause is logged but hidden from the client.
     pub(crate) fn privately(cause: impl Into<String>) -> Self {
         Self { message: None, cause: Some(cause.into()) }
     }
 }
 
-/// The server's side.
+/// The server's state, by mechanism.
 #[derive(Clone, Debug)]
 pub(crate) enum Exchange {
     Plain,
@@ -91,12 +91,13 @@ impl Exchange {
         }
     }
 
-    /// Whether a step reads files: it has no place on a core.
+    /// Whether a step reads files, and so must not run on a core.
     pub(crate) fn blocks(&self) -> bool {
         matches!(self, Self::Gssapi(_))
     }
 
-    /// Whether [`Known::unfit`] has been called, and the client has only to acknowledge the refusal.
+    /// Whether [`AuthContext::on_invalid_token`] has been called, and the client only has to acknowledge the
+    /// rejection.
     pub(crate) fn has_refused_token(&self) -> bool {
         matches!(self, Self::OauthBearer(server) if server.is_refused)
     }
@@ -112,7 +113,7 @@ impl Exchange {
         }
     }
 
-    /// That of a mechanism that blocks.
+    /// Performs a step of a blocking mechanism.
     pub(crate) fn step_aside(&mut self, message: &[u8], rules: &Gssapi) -> Result<Step, Refused> {
         match self {
             Self::Gssapi(server) => server.step(message, rules),

@@ -1,4 +1,4 @@
-//! GSSAPI (RFC 4752): Kerberos says who a client is. Every step may block.
+//! The GSSAPI mechanism (RFC 4752), which authenticates clients with Kerberos. Every step may block.
 
 use super::exchange::{Refused, Shown, Step};
 use crate::config::java_options::{JavaOptions, KRB5_FILE};
@@ -18,9 +18,9 @@ enum Stage {
     #[default]
     Begins,
     Accepting(Context),
-    /// The client is known, and hears next that nothing but the login is signed.
+    /// The client is authenticated. The server next offers no security layer.
     Known(Context, String),
-    /// It has to agree.
+    /// The offer was sent, and the client has to accept it.
     Offered(Context, String),
 }
 
@@ -30,24 +30,24 @@ impl std::fmt::Debug for Server {
     }
 }
 
-/// A connection goes to another core between logins only: there is nothing to take along.
+/// A connection never migrates between cores during an exchange, so there is no state to copy.
 impl Clone for Server {
     fn clone(&self) -> Self {
         Self::default()
     }
 }
 
-/// No layer of its own below Kafka's messages, which then need no size either.
+/// The offer of no security layer, which needs no maximum buffer size either.
 const NO_LAYER: [u8; 4] = [1, 0, 0, 0];
 
-/// Makes the library read the krb5.conf that `KAFKA_OPTS` names. To be called before a second thread exists.
+/// Makes the library read the krb5.conf named in `KAFKA_OPTS`. Call it before a second thread exists.
 pub(crate) fn select_configuration() {
     if let Some(path) = JavaOptions::of_process().property(KRB5_FILE) {
         library::select_configuration(path);
     }
 }
 
-/// Whether anybody could log in.
+/// Checks that the library and the keytab can be loaded.
 pub(crate) fn check(rules: &Gssapi) -> Result<(), String> {
     Context::new(&rules.keytab, rules.principal.as_deref()).map(drop)
 }
@@ -90,13 +90,13 @@ impl Server {
     }
 }
 
-/// The client's last message: a security layer, a buffer size, and an authorization id. Kafka: that id is
-/// ignored, and the ticket alone says who the client is. Python's clients send the name of the service there.
+/// Checks the client's last message: security layer, buffer size and authorization id. Kafka: the id is
+/// ignored and only the ticket identifies the client; Python clients send the service name there.
 fn check_choice(choice: &[u8]) -> Result<(), &'static str> {
     match choice.first_chunk::<4>() {
         Some([layer, ..]) if *layer == NO_LAYER[0] => Ok(()),
-        Some(_) => Err("the client wants all that follows to be signed"),
-        None => Err("the client's choice is malformed"),
+        Some(_) => Err("the client requests a GSSAPI security layer, which is not supported"),
+        None => Err("the client's GSSAPI security layer message is malformed"),
     }
 }
 

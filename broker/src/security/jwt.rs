@@ -1,7 +1,7 @@
-//! Tokens of an identity provider (RFC 7519), judged by its public keys (RFC 7517).
+//! Validates an identity provider's JSON Web Tokens (RFC 7519) against its public keys (RFC 7517).
 //!
-//! Only signatures by private keys count. A token says how it is signed, and is believed as far as the key that it names is
-//! of that kind: neither `none` nor a public key taken for a shared secret gets anybody in.
+//! Only asymmetric signatures are accepted. A token's `alg` must match the type of the key that it names, so
+//! neither `none` nor a public key used as an HMAC secret can authenticate a client.
 
 mod keys;
 mod object;
@@ -15,43 +15,44 @@ pub(crate) use keys::Jwks;
 use keys::Selector;
 use object::{Object, WrongType};
 
-/// Whom a token speaks for, and until when.
+/// The user and expiry time of a valid token.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Bearer {
     pub(crate) user: String,
     pub(super) until_ms: i64,
 }
 
-/// Why a token is not accepted. For the log: its bearer hears nothing of it.
+/// Why a token is rejected. It is logged, but never sent to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unfit {
-    #[error("it is malformed")]
+    #[error("the token is malformed")]
     Malformed,
-    #[error("its claim or header `{0}` has an invalid type or value")]
+    #[error("the token's claim or header `{0}` has an invalid type or value")]
     Invalid(&'static str),
     #[error(
-        "its algorithm is none of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512 and EdDSA"
+        "the token's algorithm is none of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512 \
+         and EdDSA"
     )]
     Algorithm,
     #[error("the identity provider's keys could not be loaded")]
     NoKeys,
-    #[error("nobody knows the key that it names")]
+    #[error("the token's signing key is not in the identity provider's key set")]
     UnknownKey,
-    #[error("the key that it names cannot be used: {0}")]
+    #[error("the token's signing key cannot be used: {0}")]
     UnusableKey(&'static str),
-    #[error("the key that it names is for another algorithm")]
+    #[error("the token's signing key is for another algorithm")]
     OtherAlgorithm,
-    #[error("its signature does not fit")]
+    #[error("the token's signature is invalid")]
     Signature,
-    #[error("it has expired, or does not say when it will")]
+    #[error("the token has expired, or has no `exp` claim")]
     Expired,
-    #[error("it is not valid yet, or does not say since when")]
+    #[error("the token is not valid yet, or has no `iat` claim")]
     Early,
-    #[error("another issuer made it")]
+    #[error("the token is from another issuer")]
     Issuer,
-    #[error("it is for another audience")]
+    #[error("the token is for another audience")]
     Audience,
-    #[error("it names no user")]
+    #[error("the token has no user name in the configured claim")]
     Nobody,
 }
 
@@ -67,27 +68,27 @@ pub(crate) fn judge(token: &str, keys: &Jwks, rules: &OauthBearer, now_ms: i64) 
     if claims.text("iss")? != Some(&rules.issuer) && !rules.allows_any_issuer {
         return Err(Unfit::Issuer);
     }
-    // None: anybody's, and somebody said so.
+    // An empty list means that any audience was explicitly allowed.
     if !rules.audience.is_empty()
         && !audience(&claims)?.iter().any(|it| rules.audience.iter().any(|own| own == it))
     {
         return Err(Unfit::Audience);
     }
-    // RFC 7519, 4.1: these are strings, whether or not they are used.
+    // RFC 7519, 4.1: these must be strings, whether or not they are used.
     claims.text("sub")?;
     claims.text("jti")?;
     let user = claims.get(&rules.user_claim).and_then(Value::as_str).unwrap_or_default();
-    // Kafka: Java trims only ASCII. `admin` followed by a no-break space is another user than `admin`.
+    // Kafka: Java trims only ASCII, so `admin` followed by a no-break space is a different user from `admin`.
     let user = user.trim_matches(|char| char <= ' ');
     if user.is_empty() { Err(Unfit::Nobody) } else { Ok(Bearer { user: user.to_owned(), until_ms }) }
 }
 
-/// The claims of a token that one of the keys has signed (RFC 7515, 5.2).
+/// Verifies the token's signature with one of the keys and returns its claims (RFC 7515, 5.2).
 fn verified_claims(token: &str, keys: &Jwks) -> Result<Object, Unfit> {
     let (signed, signature) = token.rsplit_once('.').ok_or(Unfit::Malformed)?;
     let (header, claims) = signed.split_once('.').ok_or(Unfit::Malformed)?;
     let header = decode(header)?;
-    // No extension is implemented, nor are unencoded payloads (RFC 7797) or nested tokens.
+    // Critical extensions, unencoded payloads (RFC 7797) and nested tokens are not supported.
     if header.list("crit")?.is_some_and(|extensions| !extensions.is_empty()) {
         return Err(Unfit::Invalid("crit"));
     }
@@ -109,7 +110,7 @@ fn decode(part: &str) -> Result<Object, Unfit> {
     serde_json::from_slice(&bytes).map_err(|_| Unfit::Malformed)
 }
 
-/// When the token expires, if it is valid now.
+/// Checks that the token is valid now, and returns its expiry time.
 fn expiry_ms(claims: &Object, skew_ms: i64, now_ms: i64) -> Result<i64, Unfit> {
     let until_ms = claims.time_ms("exp")?.filter(|until_ms| now_ms.saturating_sub(skew_ms) < *until_ms);
     let until_ms = until_ms.ok_or(Unfit::Expired)?;

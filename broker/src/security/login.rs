@@ -1,4 +1,4 @@
-//! How far a connection is with showing who it speaks for, and what it may say next.
+//! A connection's SASL authentication state, and which requests each state allows.
 
 use std::mem;
 use std::num::NonZeroU64;
@@ -10,71 +10,71 @@ use crate::config::sasl::Mechanism;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Login {
-    /// Its listener does not ask.
+    /// The listener does not use SASL.
     #[default]
     NotAsked,
-    /// It has to begin. Kafka: versions can be asked for first, once.
+    /// The client has to send SaslHandshake. Kafka: one ApiVersions request may precede it.
     Expected {
         knows_versions: bool,
     },
     UnderWay(Box<Attempt>),
     Done(Session),
-    /// Nothing that comes is answered any more.
+    /// Authentication has failed; no further request is served.
     Failed,
 }
 
-/// The client has chosen a mechanism.
+/// A SASL exchange in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Attempt {
     pub(crate) mechanism: Mechanism,
     pub(crate) exchange: Exchange,
-    /// Messages come as they are, and not in requests.
+    /// Whether tokens are sent as raw frames instead of SaslAuthenticate requests.
     pub(crate) is_bare: bool,
-    /// Who is in already logs in anew.
+    /// When the exchange started, if it is a re-authentication.
     pub(crate) began_again_ns: Option<u64>,
 }
 
-/// Kept as long as the connection is there, so it is small.
+/// An authenticated session. It lasts as long as the connection, so it is kept small.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Session {
     mechanism: Mechanism,
     until_ns: Option<NonZeroU64>,
-    /// When the client last began to log in anew.
+    /// When the last re-authentication started.
     began_again_ns: Option<NonZeroU64>,
 }
 
-/// What comes of a handshake.
+/// The outcome of a SaslHandshake request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Handshake {
     Agreed,
-    /// The listener has no such mechanism: the connection ends.
+    /// The mechanism is not enabled on the listener. The connection is closed.
     Unsupported,
-    /// It is not the time for it, and all stays as it was.
+    /// A handshake is not allowed now. The state is unchanged.
     Untimely,
-    /// It is not the time for it, and the connection ends.
+    /// The handshake interrupts an exchange. The connection is closed.
     Interrupts,
 }
 
-/// Kafka: nobody logs in anew more often.
+/// Kafka: the minimum time between re-authentications.
 const AGAIN_NS_MIN: u64 = 1_000_000_000;
 
 impl Login {
-    /// Of a connection to a listener that asks.
+    /// The initial state on a SASL listener.
     pub(crate) fn expected() -> Self {
         Self::Expected { knows_versions: false }
     }
 
-    /// Whether the next frame is no request but a message of the exchange.
+    /// Whether the next frame is a raw SASL token instead of a request.
     pub(crate) fn is_bare(&self) -> bool {
         matches!(self, Self::UnderWay(attempt) if attempt.is_bare)
     }
 
-    /// Whether it is known who the client is, as far as anybody asks.
+    /// Whether the client's identity is established: it has authenticated, or does not need to.
     pub(crate) fn is_settled(&self) -> bool {
         matches!(self, Self::NotAsked | Self::Done(_))
     }
 
-    /// Since when the client owes a login, if it does.
+    /// Since when authentication has been outstanding, if it is.
     pub(crate) fn owed_since_ns(&self, opened_ns: u64) -> Option<u64> {
         match self {
             Self::Expected { .. } => Some(opened_ns),
@@ -83,7 +83,7 @@ impl Login {
         }
     }
 
-    /// The client is in, or nobody asks; and if it was in, its time is not over.
+    /// Whether the client needs no authentication, or has a session that has not expired.
     fn is_in(&self, now_ns: impl FnOnce() -> u64) -> bool {
         match self {
             Self::NotAsked | Self::Done(Session { until_ns: None, .. }) => true,
@@ -92,7 +92,7 @@ impl Login {
         }
     }
 
-    /// Whether this may be asked now. Who may not has lost.
+    /// Whether a request with this API key is allowed now. If not, the state becomes `Failed`.
     pub(crate) fn admits(&mut self, key: ApiKey, now_ns: impl Fn() -> u64) -> bool {
         let is_admitted = match self {
             Self::Expected { knows_versions } if key == ApiKey::ApiVersions => {
@@ -113,11 +113,12 @@ impl Login {
         is_admitted
     }
 
-    /// `wanted`: none, if the listener does not have it. `is_bare`: as old clients go on.
+    /// Handles SaslHandshake. `requested` is `None` if the listener does not offer the mechanism.
+    /// `uses_raw_tokens` is set for version 0.
     pub(crate) fn shake_hands(&mut self, wanted: Option<Mechanism>, is_bare: bool, now_ns: u64) -> Handshake {
         let session = match self {
             Self::NotAsked => return Handshake::Untimely,
-            // Kafka: what has no end is not renewed.
+            // Kafka: a session without an expiry cannot be re-authenticated.
             Self::Done(session) if session.until_ns.is_none() || session.has_just_begun_again(now_ns) => {
                 return Handshake::Untimely;
             }
@@ -132,7 +133,8 @@ impl Login {
             *self = Self::Failed;
             return Handshake::Unsupported;
         };
-        // Kafka: this is agreed to, but nothing comes after it.
+        // Kafka: a re-authentication with another mechanism passes the handshake, but everything after it
+        // fails.
         *self = if session.is_some_and(|session| session.mechanism != mechanism) {
             Self::Failed
         } else {
@@ -145,8 +147,8 @@ impl Login {
 }
 
 impl Attempt {
-    /// The client is in. `max_ms`: how long the listener lets a login hold. The session, and how long it lasts; 0: as long as
-    /// the connection.
+    /// Creates the session after a successful exchange. `max_ms` is the listener's session lifetime limit.
+    /// Also returns the lifetime, or 0 if it is unlimited.
     pub(crate) fn session(
         &self,
         shown: &Shown,
@@ -194,7 +196,7 @@ mod tests {
         assert!(login.is_bare() && !login.is_in(|| 0));
         assert_eq!(log_in(&mut login, None, 1), 0);
         assert!(login.is_in(|| u64::MAX) && !login.is_bare());
-        assert_eq!(login.shake_hands(PLAIN, false, 2), Handshake::Untimely, "it has no end");
+        assert_eq!(login.shake_hands(PLAIN, false, 2), Handshake::Untimely, "the session does not expire");
         let mut login = Login::expected();
         assert_eq!(login.shake_hands(PLAIN, false, 2), Handshake::Agreed);
         assert_eq!(login.shake_hands(PLAIN, false, 2), Handshake::Interrupts);
@@ -215,7 +217,7 @@ mod tests {
         assert_eq!(login.shake_hands(PLAIN, false, 2 * second - 1), Handshake::Untimely);
         assert!(login.is_in(|| 3 * second));
         assert_eq!(login.shake_hands(Some(Mechanism::ScramSha256), false, 2 * second), Handshake::Agreed);
-        assert!(matches!(login, Login::Failed), "another mechanism is no renewal");
+        assert!(matches!(login, Login::Failed), "re-authentication must use the same mechanism");
     }
 
     #[test]

@@ -1,11 +1,12 @@
-//! OAUTHBEARER (RFC 7628): who shows a token of the identity provider is whom the token names.
+//! The OAUTHBEARER mechanism (RFC 7628). A client authenticates as the user named in a token from the
+//! identity provider.
 
 use super::exchange::{Known, Refused, Shown, Step};
 use super::jwt::{self, Unfit};
 
-/// What separates the parts of a message; alone it says that the client has heard why it was refused.
+/// Separates the parts of a message. Sent alone, it acknowledges the server's error challenge.
 const SEPARATOR: char = '\u{1}';
-/// Kafka: with this the exchange goes on, once.
+/// Kafka: the error challenge, after which the exchange has one more step.
 const REFUSED: &str = "{\"status\":\"invalid_token\"}";
 
 #[derive(Clone, Debug, Default)]
@@ -25,7 +26,7 @@ impl Server {
         let text = std::str::from_utf8(message).map_err(|_| Refused::plainly())?;
         let (authorize, token) = parse(text).ok_or_else(Refused::plainly)?;
         let rules = known.sasl.oauthbearer.as_ref().ok_or_else(Refused::plainly)?;
-        // Without keys nobody comes in.
+        // Without keys every token is rejected.
         let judged = known.jwks.ok_or(Unfit::NoKeys);
         let bearer = match judged.and_then(|keys| jwt::judge(token, keys, rules, known.now_ms)) {
             Ok(bearer) => bearer,
@@ -51,7 +52,7 @@ impl Server {
     }
 }
 
-/// In whose name, and the token.
+/// Parses the initial response into the authorization id and the token.
 fn parse(text: &str) -> Option<(&str, &str)> {
     let (header, pairs) = text.split_once(SEPARATOR)?;
     let authorize = header.strip_prefix("n,")?.strip_suffix(',')?;

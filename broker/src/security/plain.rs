@@ -1,4 +1,4 @@
-//! PLAIN (RFC 4616): name and password as they are.
+//! The PLAIN mechanism (RFC 4616): user name and password in clear text.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use subtle::ConstantTimeEq;
@@ -6,12 +6,13 @@ use subtle::ConstantTimeEq;
 use super::exchange::{Refused, Shown};
 use crate::config::sasl::Users;
 
-/// What a client says. `authorize`: in whose name; itself, if empty.
+/// Builds a client's initial response, with an empty authorization id.
 pub(crate) fn response(user: &str, password: &str) -> Vec<u8> {
     format!("\0{user}\0{password}").into_bytes()
 }
 
-/// Kafka's words; they do not tell an unknown user from a wrong password.
+/// Verifies a client's response. The messages are Kafka's, and do not distinguish an unknown user from a
+/// wrong password.
 pub(super) fn judge(response: &[u8], users: &Users) -> Result<Shown, Refused> {
     let text = std::str::from_utf8(response).map_err(|_| Refused::plainly())?;
     let parts: Vec<&str> = text.split('\0').collect();
@@ -26,7 +27,7 @@ pub(super) fn judge(response: &[u8], users: &Users) -> Result<Shown, Refused> {
         return Err(Refused::because("Authentication failed: password not specified"));
     }
     let known = users.get(user).and_then(|it| it.0.as_deref());
-    // Whoever is unknown takes as long. Digests are of one length, whatever the passwords are.
+    // Compare fixed-length digests even for an unknown user, so that timing reveals nothing.
     let [said, kept] = [password, known.unwrap_or_default()].map(|it| digest(&SHA256, it.as_bytes()));
     let is_same = bool::from(said.as_ref().ct_eq(kept.as_ref()));
     if !is_same || known.is_none() {
@@ -58,7 +59,7 @@ mod tests {
         let told = |response: &[u8]| judge(response).unwrap_err().message;
         let wrong = told(&response("alice", "pass"));
         assert_eq!(wrong.as_deref(), Some("Authentication failed: Invalid username or password"));
-        assert_eq!(told(&response("bob", "p\u{e4}ss")), wrong, "as if there were a bob");
+        assert_eq!(told(&response("bob", "p\u{e4}ss")), wrong, "an unknown user gets the same message");
         assert_eq!(told("bob\0alice\0p\u{e4}ss".as_bytes()).as_deref(), Some(OTHER_AUTHORIZATION));
         assert!(told(&response("alice", "")).is_some() && told(&response("", "x")).is_some());
         for odd in [&b""[..], b"alice", b"\0alice\0x\0", b"\0\xff\0x"] {

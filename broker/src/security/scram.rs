@@ -1,4 +1,4 @@
-//! SCRAM (RFC 5802, RFC 7677): both sides show that they know a password without saying it.
+//! The SCRAM mechanisms (RFC 5802, RFC 7677). Both sides prove knowledge of a password without sending it.
 
 mod client;
 mod credential;

@@ -1,4 +1,4 @@
-//! Delegation tokens: an id that anybody may know, and what proves that one was given it.
+//! Delegation tokens: a public token id, and a secret HMAC that proves possession of the token.
 
 use std::num::NonZeroU32;
 
@@ -8,20 +8,20 @@ use bytes::Bytes;
 use super::scram::{Credential, Hash, ITERATIONS_MIN};
 use crate::transport::settings::Secret;
 
-/// The cluster's secret over the id. In Base64 it is the password that the token's bearer logs in with.
+/// The HMAC of the token id under the cluster's secret. In Base64 it is the token's SCRAM password.
 pub(crate) fn proof(secret: &Secret, id: &str) -> Bytes {
     let key = Key::new(HMAC_SHA512, secret.0.as_deref().unwrap_or_default().as_bytes());
     Bytes::copy_from_slice(sign(&key, id.as_bytes()).as_ref())
 }
 
-/// By which SCRAM knows the bearer. It takes a millisecond or more.
+/// Derives the token's SCRAM credential. Takes a millisecond or more.
 pub(crate) fn credential(hash: Hash, secret: &Secret, id: &str) -> Credential {
     use base64::Engine;
     use base64::engine::general_purpose::STANDARD;
     let password = STANDARD.encode(proof(secret, id));
-    // As good as random for who does not know the secret, and the same on every broker.
+    // The salt is unpredictable without the secret, and the same on every broker.
     let salt = proof(secret, &format!("salt {id}")).slice(..SALT_BYTES);
-    let iterations = NonZeroU32::new(ITERATIONS_MIN).expect("there are some");
+    let iterations = NonZeroU32::new(ITERATIONS_MIN).expect("the minimum is not zero");
     Credential::of(hash, &password, salt, iterations)
 }
 

@@ -1,6 +1,7 @@
-//! Room that is put by for a start on a full disk, where the metadata log has to grow before clients can come. Without it a
-//! stopped broker could not start there, and only a running one can delete topics.
-#![allow(clippy::disallowed_methods, reason = "while a broker starts nobody else waits for this core")]
+//! The ballast file reserves disk space for starting on a full disk, where the metadata log must grow before
+//! clients are accepted. Without it such a broker could not start, and only a running broker can delete
+//! topics.
+#![allow(clippy::disallowed_methods, reason = "nothing else waits for this core during startup")]
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -11,12 +12,12 @@ use rustix::io::Errno;
 use storage::format::BALLAST;
 
 const BYTES: u64 = 1 << 20;
-/// Where even to write over old data takes new room.
+/// The ballast size on copy-on-write filesystems, where even overwriting needs free space.
 const COPYING_BYTES: u64 = 16 << 20;
 /// Magic numbers of filesystems that never write in place: btrfs, bcachefs, ZFS.
 const COPYING: [u32; 3] = [0x9123_683e, 0xca45_1a4e, 0x2fc1_2fc1];
 
-/// Gives the room back if the disk is full, else sees that some is put by.
+/// Deletes the ballast if the disk is full, and otherwise makes sure that it exists.
 pub(super) fn look_after(dir: &Path) {
     let looked = statfs(dir).map_err(io::Error::from).and_then(|facts| {
         let is_copying = COPYING.contains(&(facts.f_type as u32));
@@ -24,7 +25,7 @@ pub(super) fn look_after(dir: &Path) {
         keep(dir, if is_copying { COPYING_BYTES } else { BYTES }, room.f_bavail * room.f_frsize)
     });
     if let Err(error) = looked {
-        tracing::warn!(dir = %dir.display(), %error, "no room can be put by for a start on a full disk");
+        tracing::warn!(dir = %dir.display(), %error, "failed to maintain the ballast file, which reserves space for starting on a full disk");
     }
 }
 
@@ -33,14 +34,14 @@ fn keep(dir: &Path, bytes: u64, free_bytes: u64) -> io::Result<()> {
     if free_bytes >= 4 * bytes {
         let file = File::options().create(true).truncate(false).write(true).open(path)?;
         return match fallocate(&file, FallocateFlags::empty(), 0, bytes) {
-            // Filesystems that promise no room, such as old NFS.
+            // Some filesystems, such as old NFS, cannot preallocate.
             Err(Errno::OPNOTSUPP) => Ok(()),
             done => Ok(done?),
         };
     }
     match fs::remove_file(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        // Order: the room is free when the filesystem has written that the file is gone.
+        // Order: the space is free only once the filesystem has committed the deletion.
         removed => removed.and_then(|()| Ok(syncfs(File::open(dir)?)?)),
     }
 }

@@ -1,4 +1,5 @@
-//! What `start` says on standard output: the machine found, what it listens on, a line to try.
+//! The banner that `start` prints on standard output: the detected hardware, the listeners and a command to
+//! try.
 
 use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr};
@@ -9,16 +10,16 @@ use reactor::Found;
 use super::Listening;
 use crate::config::Config;
 
-/// Says all of it, once clients can come.
+/// Prints the banner. Called once clients are accepted.
 pub(super) fn print(config: &Config, found: &Found, listening: &[Listening], http: Option<SocketAddr>) {
     for complaint in found.complaints() {
         tracing::warn!("{complaint}");
     }
-    // Nobody may read it any more, or the file that it goes to have no room: no reason to end.
+    // Ignore errors: a closed pipe or a full disk is no reason to exit.
     let _ = io::stdout().write_all(text(config, &found.to_string(), listening, http).as_bytes());
 }
 
-/// `found`: a line per fact of the machine.
+/// `found` has one line per detected property of the host.
 fn text(config: &Config, found: &str, listening: &[Listening], http: Option<SocketAddr>) -> String {
     let mut lines = vec![format!("Millstream {}", env!("CARGO_PKG_VERSION"))];
     lines.extend(found.lines().map(|line| format!("  {line}")));

@@ -1,5 +1,6 @@
-//! Data directories at start: created, locked against a second broker, known by `meta.properties`, and listed once.
-//! Runs before the cores, hence with plain blocking files. What was found is judged by `cluster::data_dirs`.
+//! Prepares the data directories at startup: creates them, locks them against a second broker, identifies
+//! them by `meta.properties` and lists them once. Runs before the cores, so it uses blocking file I/O.
+//! `cluster::data_dirs` evaluates the result.
 #![allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,21 +26,22 @@ use crate::config::Config;
 use crate::controller::METADATA_NAME;
 use crate::partition::home::Place;
 
-/// The directories as they were found, locked while this lives.
+/// The data directories as found at startup. They stay locked while this value lives.
 #[derive(Debug)]
 pub(crate) struct DataDirs {
     pub(crate) cluster_id: String,
-    /// Those of `log.dirs` that can be used, in their order; then that of the metadata log, if it is none of them.
+    /// The usable directories of `log.dirs` in order, followed by the metadata log's directory if it is
+    /// separate.
     pub(crate) found: Vec<DataDir>,
-    /// How many of them are for partitions.
+    /// How many leading entries of `found` are in `log.dirs`.
     log_dirs: usize,
-    /// Which one has the metadata log.
+    /// The index of the directory with the metadata log.
     pub(crate) metadata_log: usize,
     _locks: Vec<DirLock>,
 }
 
 impl DataDirs {
-    /// All of them, for whoever opens files there.
+    /// The path and role of every directory.
     pub(crate) fn places(&self) -> Vec<Place> {
         let place = |(at, dir): (usize, &DataDir)| Place {
             path: PathBuf::from(&dir.path),
@@ -49,16 +51,17 @@ impl DataDirs {
     }
 }
 
-/// One directory, while it is looked at.
+/// One data directory while it is being inspected.
 struct Opened {
     path: PathBuf,
-    /// The kernel's name of it.
+    /// The device and inode numbers.
     place: (u64, u64),
     properties: Option<MetaProperties>,
     found: DataDir,
 }
 
-/// Creates, locks and lists every data directory. Those of a new cluster are formatted; others are judged first.
+/// Creates, locks and lists every data directory. Those of a new cluster are formatted here; others only
+/// after they are validated.
 pub(crate) fn prepare(config: &Config) -> Result<DataDirs, ServerError> {
     let mut locks = Vec::new();
     let (mut opened, mut failures) = (Vec::new(), Vec::new());
@@ -77,7 +80,7 @@ pub(crate) fn prepare(config: &Config) -> Result<DataDirs, ServerError> {
     };
     let has_metadata_log = opened.iter().any(|dir| dir.found.has_metadata_log);
     for failure in failures {
-        // It may be the one with the metadata log, or all that there is.
+        // The failed directory may hold the metadata log, or be the only one.
         if log_dirs == 0 || !has_metadata_log {
             return Err(failure.into());
         }
@@ -120,8 +123,9 @@ pub(super) fn find_metadata_log(
     }
 }
 
-/// A member has two metadata logs when a disk returns after its log was fetched onto another one. Neither tells
-/// reliably who ran last, so it is fetched once more.
+/// Renames all metadata logs if there are several, so that the log is fetched again. This happens when a disk
+/// returns after the log was fetched onto another one, and neither log then shows reliably which broker ran
+/// last.
 fn set_rival_logs_aside(dirs: &mut [DataDir]) -> Result<(), ServerError> {
     let ids: BTreeSet<Uuid> =
         dirs.iter().filter(|dir| dir.has_metadata_log).filter_map(|dir| dir.id).collect();
@@ -137,10 +141,10 @@ fn set_rival_logs_aside(dirs: &mut [DataDir]) -> Result<(), ServerError> {
     Ok(())
 }
 
-/// Why a directory is of no use.
+/// Why a data directory cannot be used.
 struct Unusable {
     text: String,
-    /// It may be mended while the broker runs on the others.
+    /// Whether the broker may run on the other directories until this one is repaired.
     is_passing: bool,
 }
 
@@ -154,7 +158,7 @@ fn trouble(path: &Path, what: &str, error: &dyn std::fmt::Display) -> Unusable {
     Unusable { text: format!("{what} {}: {error}", path.display()), is_passing: true }
 }
 
-/// Records, and what proves passwords, are nobody else's business.
+/// Data directories hold records and credentials, so only their owner may access them.
 pub(crate) const OWNER_ONLY: u32 = 0o700;
 
 fn open(path: &Path, locks: &mut Vec<DirLock>) -> Result<Opened, Unusable> {
@@ -166,12 +170,13 @@ fn open(path: &Path, locks: &mut Vec<DirLock>) -> Result<Opened, Unusable> {
         is_passing: !matches!(error, LockError::Held(_)),
         ..trouble(path, "data directory", &error)
     })?;
-    // Before anything can fail: to close the file would give up the lock on the same directory under another name.
+    // Keep the lock before anything can fail: closing the file would release the lock on the same directory
+    // under another name.
     locks.push(lock);
     let failed = |error| trouble(path, "cannot read data directory", &error);
     let facts = fs::metadata(path).map_err(failed)?;
     let properties = read(path)?;
-    let fresh_id = random_id().map_err(|error| trouble(path, "no id for", &error))?;
+    let fresh_id = random_id().map_err(|error| trouble(path, "cannot generate a directory id for", &error))?;
     let mut found = DataDir {
         path: path.display().to_string(),
         id: properties.as_ref().and_then(|properties| properties.directory_id),
@@ -180,7 +185,7 @@ fn open(path: &Path, locks: &mut Vec<DirLock>) -> Result<Opened, Unusable> {
     };
     for entry in fs::read_dir(path).map_err(failed)? {
         let entry = entry.map_err(failed)?;
-        // Users put a partition on another disk by a link, too.
+        // A partition directory may be a symbolic link to another disk.
         let is_dir =
             entry.file_type().is_ok_and(|kind| kind.is_dir() || kind.is_symlink() && entry.path().is_dir());
         take_in(&mut found, &entry.file_name().to_string_lossy(), is_dir, || owner(&entry.path()));
@@ -193,14 +198,14 @@ fn read(dir: &Path) -> Result<Option<MetaProperties>, Unusable> {
     match fs::read(&path) {
         Ok(bytes) => match parse_meta_properties(&bytes) {
             Ok(found) => Ok(Some(found)),
-            Err(error) => Err(Unusable { is_passing: false, ..trouble(&path, "cannot understand", &error) }),
+            Err(error) => Err(Unusable { is_passing: false, ..trouble(&path, "cannot parse", &error) }),
         },
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(trouble(&path, "cannot read", &error)),
     }
 }
 
-/// One entry of the directory.
+/// Adds one directory entry to `found`.
 pub(super) fn take_in(found: &mut DataDir, name: &str, is_dir: bool, owner: impl FnOnce() -> Owner) {
     match parse_folder_name(name) {
         _ if !is_dir => {
@@ -232,7 +237,8 @@ fn owner(folder: &Path) -> Owner {
     owner.map_or(Owner::Unknown, Owner::Topic)
 }
 
-/// The same directory under two names would be locked twice: the kernel does not refuse a process what it has.
+/// Rejects a directory that is configured under two names. Locking does not catch this, because a process may
+/// take its own lock again.
 fn check_distinct(opened: &[Opened]) -> Result<(), ServerError> {
     let mut seen = BTreeMap::new();
     for dir in opened {
@@ -244,7 +250,7 @@ fn check_distinct(opened: &[Opened]) -> Result<(), ServerError> {
     Ok(())
 }
 
-/// The index of the metadata log's directory, which may be one of the others.
+/// Returns the index of the metadata log's directory, adding it unless it is one of `opened`.
 fn place_of(metadata: Opened, opened: &mut Vec<Opened>) -> usize {
     opened.iter().position(|dir| dir.place == metadata.place).unwrap_or_else(|| {
         opened.push(metadata);
@@ -305,7 +311,7 @@ fn random_id() -> Result<Uuid, ServerError> {
     let mut bytes = [0; 16];
     let read =
         File::open("/dev/urandom").and_then(|mut file| std::io::Read::read_exact(&mut file, &mut bytes));
-    read.map_err(|error| ServerError::DataDir(format!("cannot draw a random id: {error}")))?;
+    read.map_err(|error| ServerError::DataDir(format!("cannot generate a random id: {error}")))?;
     Ok(Uuid::from_random(bytes))
 }
 
@@ -324,7 +330,7 @@ mod tests {
             |name: &PathBuf| open(name, &mut locks).unwrap_or_else(|error| panic!("{}", error.text));
         let mut opened: Vec<_> = names[..2].iter().map(&mut open).collect();
         check_distinct(&opened).unwrap();
-        assert_eq!(place_of(open(&names[2]), &mut opened), 0, "the metadata log may lie beside partitions");
+        assert_eq!(place_of(open(&names[2]), &mut opened), 0, "the metadata log may share a directory with partitions");
         opened.push(open(&names[2]));
         let refused = check_distinct(&opened).unwrap_err().to_string();
         assert!(refused.ends_with("same are the same") && refused.contains("/a and "), "{refused}");

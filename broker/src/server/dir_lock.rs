@@ -1,8 +1,8 @@
-//! The lock on a data directory: POSIX record locks, which Apache Kafka takes on the same file, so that of all
-//! brokers of either kind one runs on it.
+//! Locks a data directory with a POSIX record lock on the same file as Apache Kafka, so that only one broker
+//! of either kind runs on it.
 //!
-//! Such a lock is the process's, and it is gone as soon as the process closes any descriptor of the file: nothing else
-//! here may open it.
+//! The lock belongs to the process and is released as soon as the process closes any descriptor of the file,
+//! so no other code may open it.
 #![allow(clippy::disallowed_methods, reason = "before the cores start, or without any, there is no reactor")]
 
 use std::fs::{File, OpenOptions};
@@ -13,7 +13,7 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::io::Errno;
 use rustix::process::{Flock, FlockType, fcntl_getlk, getegid, geteuid};
 
-/// A data directory that nobody else takes while this lives.
+/// Keeps a data directory locked while it lives.
 #[derive(Debug)]
 pub(crate) struct DirLock {
     _file: File,
@@ -22,7 +22,7 @@ pub(crate) struct DirLock {
 /// Why a directory cannot be locked.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LockError {
-    /// By that process, if the kernel can tell.
+    /// Another process holds the lock; its id, if the kernel reports one.
     #[error("{}", held(*.0))]
     Held(Option<i32>),
     #[error("cannot open {}: {source}{}", path.display(), owner_hint(path.parent().unwrap_or(path), source))]
@@ -38,7 +38,8 @@ fn held(by: Option<i32>) -> String {
     }
 }
 
-/// What to add to an error about `dir` if it belongs to another user, as a fresh mount in a container does.
+/// A hint to append to a permission error for `dir`, which may belong to another user, like a fresh mount in
+/// a container.
 pub(crate) fn owner_hint(dir: &Path, error: &io::Error) -> String {
     if error.kind() != ErrorKind::PermissionDenied {
         return String::new();
@@ -48,14 +49,14 @@ pub(crate) fn owner_hint(dir: &Path, error: &io::Error) -> String {
 }
 
 impl DirLock {
-    /// For a broker, which is to be alone.
+    /// Takes the exclusive lock that a broker needs.
     pub(crate) fn exclusive(dir: &Path) -> Result<Self, LockError> {
         let mut options = OpenOptions::new();
         options.create(true).truncate(false).write(true);
         take(dir, &options, FlockOperation::NonBlockingLockExclusive)
     }
 
-    /// For whoever only reads: keeps brokers away. The file must be there.
+    /// Takes a shared lock for a read-only tool, which keeps brokers out. The lock file must exist.
     pub(crate) fn shared(dir: &Path) -> Result<Self, LockError> {
         take(dir, OpenOptions::new().read(true), FlockOperation::NonBlockingLockShared)
     }
@@ -74,14 +75,14 @@ fn take(dir: &Path, options: &OpenOptions, operation: FlockOperation) -> Result<
     }
 }
 
-/// None too for a process that this one cannot see.
+/// The id of the process that holds the lock. Also `None` if that process is not visible to this one.
 fn holder(file: &File) -> Option<i32> {
     let lock = fcntl_getlk(file, &Flock::from(FlockType::WriteLock)).ok()??;
     lock.pid.map(|pid| pid.as_raw_pid()).filter(|pid| *pid > 0)
 }
 
 impl LockError {
-    /// There is no such file, so no broker has ever run there.
+    /// Whether the lock file is missing, which means that no broker has ever run in the directory.
     pub(crate) fn is_absence(&self) -> bool {
         matches!(self, Self::Open { source, .. } if source.kind() == ErrorKind::NotFound)
     }

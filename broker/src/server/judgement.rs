@@ -1,5 +1,6 @@
-//! At a start, between the metadata and the logs: which data directory is whose, and where each partition lies. The rules
-//! are `cluster::data_dirs`'s; here is what they have to know, and what follows from them.
+//! The startup step between loading the metadata and loading the logs: identifies each data directory and
+//! determines where each replica is stored. The rules are in `cluster::data_dirs`; this module gathers their
+//! input and applies their result.
 
 use std::collections::HashMap;
 use std::future::ready;
@@ -21,10 +22,10 @@ use crate::partition::home::Home;
 use crate::partition::leftovers;
 use crate::shard::{PartitionId, Shard};
 
-/// Folders named in one line.
+/// Most partition directories listed in one log line.
 const FOLDERS_SHOWN: usize = 10;
 
-/// Says where everything is, or why the broker must not start. Writes nothing.
+/// Determines where every replica is stored, or why the broker must not start. Writes nothing.
 pub(super) async fn judge(
     shard: &Shard,
     dirs: &mut [DataDir],
@@ -41,7 +42,8 @@ pub(super) async fn judge(
             tracing::warn!(
                 replicas = judged.offline,
                 missing = ?judged.missing.iter().map(ToString::to_string).collect::<Vec<_>>(),
-                "data directories are missing; each of their replicas is copied again once another broker leads it"
+                "data directories are missing; each of their replicas is fetched again once another \
+                 broker leads it"
             );
         }
         return Ok(judged);
@@ -62,7 +64,7 @@ pub(super) async fn judge(
             format!("{}/{}-{}", dirs[at].path, folder.topic, folder.partition)
         });
         let (count, folders) = (judged.unowned.len(), shown.collect::<Vec<_>>().join(", "));
-        tracing::warn!(count, folders, "folders that belong to no partition are left alone");
+        tracing::warn!(count, folders, "unknown directories in a data directory: folders that belong to no partition are left alone");
     }
     Ok(judged)
 }
@@ -72,18 +74,18 @@ async fn owner(home: &Home, dir: &DataDir, at: usize) -> Owner {
     let log = LogDir { topic: folder.topic.clone(), partition: folder.partition, topic_id: Uuid::ZERO };
     match leftovers::owner(&*home.disk, &log).await {
         Ok(Some(topic)) => Owner::Topic(topic),
-        // What the last run noted of it counts as much.
+        // Without `partition.metadata`, the topic id in the catalogue is equally valid.
         Ok(None) => {
             let known = catalogue::read_all(&*home.disk, dir.id.unwrap_or(dir.fresh_id), 0).await;
             let entry = known.ok().and_then(|mut known| known.entries.remove(&(log.topic, log.partition)));
             entry.map_or(Owner::Unknown, |entry| Owner::Topic(Uuid(entry.topic_id)))
         }
-        // Taken by its name: whoever opens it hears what is wrong.
+        // Identify the directory by its name; opening the log will report the error.
         Err(_) => Owner::Unread,
     }
 }
 
-/// Ends the moves of which only the last steps are missing.
+/// Completes the moves between log directories that lack only their final renames.
 async fn let_in(homes: &[Rc<Home>], dirs: &[DataDir], judged: &Judgement) -> Result<(), storage::Error> {
     let topics: HashMap<_, _> = judged
         .arrived
@@ -106,20 +108,21 @@ async fn let_in(homes: &[Rc<Home>], dirs: &[DataDir], judged: &Judgement) -> Res
         let set_aside = data_dir::list_partitions(disk).await?.set_aside;
         for (name, _) in set_aside.iter().filter(|(_, it)| is_it(it)).take(1) {
             let (folder, directory) = (data_dir::folder_name(&copy.topic, copy.partition), &dirs[at].path);
-            tracing::info!(folder, %directory, "a log that was being moved is there");
+            tracing::info!(folder, %directory, "completing an interrupted move of a replica to this directory");
             folder::rename(disk, name, &folder).await?;
         }
     }
     Ok(())
 }
 
-/// Gives directories without an identity theirs, ends moves, and tells every core what is where.
+/// Applies the placement: writes ids to directories without one, completes moves and publishes the result to
+/// every core.
 pub(super) async fn settle(
     shard: &Rc<Shard>,
     dirs: &[DataDir],
     judged: &Judgement,
 ) -> Result<(), storage::Error> {
-    // A directory for the metadata log alone is judged by nobody.
+    // A directory that holds only the metadata log is not part of the placement.
     let others = dirs[judged.ids.len()..].iter().map(|dir| dir.id.unwrap_or(dir.fresh_id));
     let ids: Vec<Uuid> = judged.ids.iter().copied().chain(others).collect();
     for ((home, dir), id) in shard.homes.iter().zip(dirs).zip(&ids) {

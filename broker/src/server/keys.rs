@@ -1,4 +1,5 @@
-//! Reads all keys, before anything else begins: those of listeners, and what other nodes are shown.
+//! Loads all keys and credentials at the very start: those of the listeners, and those for connecting to
+//! other nodes.
 
 use cluster::metadata::SecurityProtocol;
 
@@ -21,12 +22,12 @@ pub(super) struct AllKeys {
 }
 
 impl AllKeys {
-    /// Those that other nodes are shown.
+    /// The TLS client keys for connections to other nodes.
     pub(super) fn own(&self) -> Vec<OwnKey> {
         [&self.to_brokers, &self.to_controllers].iter().filter_map(|it| it.tls.clone()).collect()
     }
 
-    /// Logs what is doubtful; what cannot be used refuses the start.
+    /// Loads the keys and logs warnings. An unusable key fails the start.
     pub(super) fn read(config: &mut Config) -> Result<Self, ServerError> {
         let mut warnings = Vec::new();
         let keys = Self::open(config, &mut warnings);
@@ -53,7 +54,7 @@ impl AllKeys {
             return Ok(Self { of_listeners, ..Self::default() });
         };
         let between = config.listeners.iter().find(|it| it.name == membership.inter_broker_listener);
-        let between = between.expect("the listener between brokers is never left closed");
+        let between = between.expect("the inter-broker listener is never skipped");
         let to_brokers =
             credentials(config, &between.name, between.protocol, "sasl.mechanism.inter.broker.protocol")?;
         let (listener, protocol) = &membership.controller_listener;
@@ -62,7 +63,7 @@ impl AllKeys {
     }
 }
 
-/// Opens every key, store and keytab that a start would, and adds the warnings to those of `config`.
+/// Opens every key, store and keytab as startup would, and adds the warnings to those of `config`.
 pub(crate) fn check(config: &mut Config) -> Result<(), ServerError> {
     let mut warnings = Vec::new();
     AllKeys::open(config, &mut warnings)?;
@@ -74,7 +75,8 @@ pub(crate) fn check(config: &mut Config) -> Result<(), ServerError> {
     Ok(())
 }
 
-/// A listener with a JCEKS key is left closed if clients have one without TLS and brokers do not need it.
+/// Loads the listeners' keys. A listener with a JCEKS key is skipped if a plaintext listener exists and
+/// brokers do not need it.
 fn of_listeners(config: &mut Config, warnings: &mut Vec<String>) -> Result<Keys, ServerError> {
     let has_plaintext = config.listeners.iter().any(|it| it.protocol == SecurityProtocol::Plaintext);
     let between_brokers = config.membership.as_ref().map(|it| &it.inter_broker_listener);
@@ -105,7 +107,7 @@ fn of_listener(values: &Values, listener: &Listener, warnings: &mut Vec<String>)
     if ssl_settings(values, name)?.client_auth != key.settings.client_auth {
         let name = name.to_lowercase();
         warnings.push(format!(
-            "who logs in needs no certificate unless `listener.name.{name}.ssl.client.auth` says so"
+            "SASL clients need no certificate unless `listener.name.{name}.ssl.client.auth` is set"
         ));
     }
     let of_trust = sides::trust_warnings(&key.settings)?;
@@ -113,7 +115,7 @@ fn of_listener(values: &Values, listener: &Listener, warnings: &mut Vec<String>)
     Ok(key)
 }
 
-/// Kafka: towards other nodes, too, a broker goes by the settings of the listener that it reaches them by.
+/// Kafka: a connection to another node uses the settings of the listener that it connects to.
 fn credentials(
     config: &Config,
     listener: &str,

@@ -1,4 +1,5 @@
-//! A start as a member of a cluster: as that of a single node, with other nodes' decisions in the place of its own.
+//! Startup and shutdown of a cluster member. They match those of a standalone broker, except that remote
+//! controllers make the decisions.
 
 use std::collections::BTreeSet;
 use std::future::ready;
@@ -27,13 +28,14 @@ use crate::shard::Shard;
 use crate::shard::catalogues::LastStop;
 use crate::shard::member::Member;
 
-/// Core 0: ports, the cluster's metadata, and when this broker may serve, clients.
+/// Starts a cluster member on core 0: binds the ports, fetches the metadata, registers, and accepts clients
+/// once it is unfenced.
 pub(super) async fn join(shard: &Rc<Shard>, start: &Start) -> Result<Vec<Listening>, ServerError> {
-    let rules = shard.config.membership.clone().expect("asked of members only");
+    let rules = shard.config.membership.clone().expect("only a cluster member joins");
     let timeout = Duration::from_millis(rules.registration_timeout_ms);
     let listening = bind(shard).await?;
     let ports: Vec<u16> = listening.iter().map(|it| it.addresses[0].port()).collect();
-    let mut dirs = std::mem::take(&mut *start.dirs.lock().expect("nobody else had it"));
+    let mut dirs = std::mem::take(&mut *start.dirs.lock().expect("the lock is not poisoned"));
     let found = &dirs[start.metadata_log];
     let mut node = Node::of(&shard.config, &ports, &start.cluster_id, found.id.unwrap_or(found.fresh_id));
     let (observer, replayed) = fetch_metadata(shard, start, &node, &rules).await?;
@@ -45,8 +47,8 @@ pub(super) async fn join(shard: &Rc<Shard>, start: &Start) -> Result<Vec<Listeni
     let incarnation = Uuid::from_u64_pair(host().random(), host().random());
     let introduction = node.introduction(incarnation, previous_epoch(&stops));
     let broker_epoch = member.register(introduction).await.map_err(membership)?;
-    // Order: no replica is discarded before the metadata shows this registration. That proves it to be current, and
-    // the last run can no longer join an ISR.
+    // Order: discard no replica before the metadata contains this registration. That proves the metadata to
+    // be current, and the previous run can no longer join an ISR.
     let (newer, next_offset) =
         shard.catch_up(&observer, broker_epoch + 1, timeout).await.map_err(membership)?;
     let obsolete = obsolete(shard, [replayed, newer], observer.has_gap());
@@ -66,7 +68,8 @@ fn membership(error: impl std::fmt::Display) -> ServerError {
     ServerError::Membership(error.to_string())
 }
 
-/// Opens the local metadata log and brings it up to date. One that differs from the controllers' is replaced.
+/// Opens the local metadata log and catches up with the controllers. A log that has diverged from theirs is
+/// replaced.
 async fn fetch_metadata(
     shard: &Rc<Shard>,
     start: &Start,
@@ -81,12 +84,12 @@ async fn fetch_metadata(
     loop {
         let opened = Observer::open(home, node, &rules.controllers, &start.keys.to_controllers).await;
         let observer = opened.map_err(metadata)?;
-        // Order: before the first fetch, after which `quorum-state` says that Millstream ran last.
+        // Order: before the first fetch, after which `quorum-state` records that Millstream ran last.
         if !observer.is_ours() {
             forget_catalogues(shard).await.map_err(storage)?;
         }
         observer.begin();
-        tracing::info!(controllers = ?rules.controllers.len(), "waits for the cluster's metadata");
+        tracing::info!(controllers = ?rules.controllers.len(), "fetching the cluster's metadata from the controllers");
         match shard.catch_up(&observer, 0, timeout).await {
             Ok((replayed, _)) => return Ok((observer, replayed)),
             Err(CatchUpError::Diverged(why)) if !std::mem::replace(&mut is_replaced, true) => {
@@ -97,14 +100,14 @@ async fn fetch_metadata(
     }
 }
 
-/// Finds out where each replica is stored, and tells every core.
+/// Determines where each replica is stored, and publishes that to every core.
 async fn judge(shard: &Rc<Shard>, start: &Start, dirs: &mut [DataDir]) -> Result<Judgement, ServerError> {
     let log_dirs = start.places.iter().filter(|place| place.is_log_dir).count();
     let image = shard.image.borrow().clone();
-    tracing::info!(topics = image.topics.len(), "metadata is read");
+    tracing::info!(topics = image.topics.len(), "loaded the metadata");
     strays::recognize_reformatted(shard, &mut dirs[..log_dirs], &image).await.map_err(storage)?;
     let judged = judgement::judge(shard, &mut dirs[..log_dirs], &image).await?;
-    // Order: before the registration, after which nothing tells that their disk was absent.
+    // Order: before the registration, after which nothing shows that these replicas' disk was absent.
     let superseded = superseded(&dirs[..log_dirs], &image, shard.config.node_id);
     strays::set_superseded_aside(shard, dirs, superseded).await.map_err(storage)?;
     judgement::settle(shard, dirs, &judged).await.map_err(storage)?;
@@ -146,7 +149,7 @@ async fn serve(
         .await;
     start_chores(shard).await;
     shard.prepare_keys().await.map_err(|(listener, source)| ServerError::Keys { listener, source })?;
-    // Order: who asks to be unfenced is given leaderships at once.
+    // Order: unfence last, because the controller assigns leaderships immediately.
     member.serve().await.map_err(membership)?;
     let open = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
         accept(shard);
@@ -159,7 +162,8 @@ async fn serve(
     Ok(())
 }
 
-/// Kafka: a stop counts as clean if all directories say so, of the same registration.
+/// The broker epoch of the last clean shutdown, or -1. Kafka: a shutdown is clean only if all directories
+/// have a marker with the same epoch.
 fn previous_epoch(stops: &[LastStop]) -> i64 {
     let epochs: BTreeSet<Option<i64>> = stops.iter().map(LastStop::broker_epoch).collect();
     match epochs.into_iter().collect::<Vec<_>>()[..] {
@@ -168,7 +172,7 @@ fn previous_epoch(stops: &[LastStop]) -> i64 {
     }
 }
 
-/// Apache Kafka may have run on these data since they were written.
+/// Deletes the catalogues, because Apache Kafka may have changed the logs since they were written.
 async fn forget_catalogues(shard: &Rc<Shard>) -> Result<(), storage::Error> {
     for home in &shard.homes {
         let disk: &dyn Disk = &*home.disk;
@@ -182,10 +186,11 @@ async fn forget_catalogues(shard: &Rc<Shard>) -> Result<(), storage::Error> {
     Ok(())
 }
 
-/// The core is to stop. Of a member, the others first take over what is led here, and clients follow them; then core 0 stops all cores.
+/// Starts this core's shutdown. A cluster member first hands its leaderships over, so that clients move to
+/// other brokers; then core 0 stops all cores.
 pub(super) fn begin_closing(shard: &Rc<Shard>) {
     let Some(member) = shard.member() else {
-        // Until it has registered there is nothing to hand over.
+        // Before registration there is nothing to hand over.
         if shard.config.membership.is_none() || shard.core == 0 {
             shard.begin_closing();
         }
@@ -199,11 +204,11 @@ pub(super) fn begin_closing(shard: &Rc<Shard>) {
     host().spawn(Class::Append, Box::pin(leaving));
 }
 
-/// The metadata log is closed. False: there is none that others write.
+/// Closes the local replica of the metadata log. Returns false if this broker is not a cluster member.
 pub(super) async fn leave(shard: &Rc<Shard>) -> bool {
     let Some(member) = shard.member() else { return false };
     if let Err(error) = member.close().await {
-        tracing::warn!(%error, "the metadata log cannot be closed; what is missing is fetched again");
+        tracing::warn!(%error, "failed to close the metadata log; missing records will be fetched again");
     }
     true
 }

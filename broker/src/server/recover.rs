@@ -1,8 +1,8 @@
 //! Offline recovery: replays the commit logs of a crashed broker into its segments, then removes them.
 //!
-//! It does a part of what a start does, and leaves the directories as a crash would: no catalogue, no
-//! checkpoint file and no clean shutdown marker is written. So it can be killed at any point, and whichever
-//! broker starts next still knows that the shutdown was unclean.
+//! This is a subset of startup, and leaves the directories as a crash would: it writes no catalogue,
+//! checkpoint file or clean shutdown marker. So it can be killed at any point, and the next broker still sees
+//! an unclean shutdown.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -32,14 +32,14 @@ use crate::shard::commit_logs::files::{Files, PartitionFrames};
 
 mod layout;
 
-/// Logs that are open at a time. Each spends most of its time in fsyncs, which the device can merge.
+/// Most logs open at a time. Each spends most of its time in fsyncs, which the device can merge.
 const LOGS_AT_ONCE: usize = 64;
 
-/// Data directories of one node. The caller holds their locks.
+/// An offline recovery of one node's data directories. The caller holds their locks.
 pub(crate) struct Recovery {
-    /// Each with its `directory.id`.
+    /// Each directory with its `directory.id`.
     pub(crate) dirs: Vec<(PathBuf, Uuid)>,
-    /// None if none of them has a readable metadata log.
+    /// `None` if no directory has a readable metadata log.
     pub(crate) metadata: Option<NodeMetadata>,
     pub(crate) reactor: Kind,
 }
@@ -48,19 +48,19 @@ pub(crate) struct Recovery {
 pub(crate) struct Report {
     /// Logs that were replayed.
     pub(crate) partitions: usize,
-    /// Offsets that only a commit log had.
+    /// Records that only a commit log held.
     pub(crate) records: i64,
-    /// Logs that lack acknowledged records for good.
+    /// Logs that have permanently lost acknowledged records.
     pub(crate) incomplete: usize,
     /// Partitions that could not be replayed, each with the reason.
     pub(crate) failures: Vec<String>,
-    /// By directory: whether its commit logs and marker are still there.
+    /// For each directory, whether its commit logs and marker were kept.
     pub(crate) is_kept: Vec<bool>,
 }
 
-/// A log and the frames for it.
+/// A log and the frames to replay into it.
 struct Replay {
-    /// Index of its data directory.
+    /// The index of the log's data directory.
     dir: usize,
     log: LogDir,
     frames: Vec<Frame>,
@@ -79,7 +79,7 @@ struct OpenDir {
     catalogue: Known,
     /// False if Apache Kafka may have changed the files since the catalogue was written.
     is_catalogue_current: bool,
-    /// Set once the file is durable that has the next start raise all leader epochs.
+    /// Set once the marker that makes the next start raise all leader epochs is durable.
     wants_new_epochs: OnceCell<()>,
 }
 
@@ -94,7 +94,7 @@ impl Recovery {
             Box::pin(async move { _ = sender.send(recovery.recover(&host().disks()).await) })
         };
         reactor::start(plan, Arc::new(main))?.join()?;
-        receiver.recv().expect("the core has ended without a panic")
+        receiver.recv().expect("the core exited without a panic")
     }
 
     async fn recover(&self, disks: &[Rc<dyn Disk>]) -> Result<Report, ServerError> {
@@ -135,10 +135,11 @@ impl Recovery {
     }
 
     async fn open_dir(&self, dir: usize, disk: &Rc<dyn Disk>) -> Result<OpenDir, Error> {
-        // Order: before any append. A stop that could not close every log leaves a clean shutdown marker, under
-        // which the next start would trust the catalogue and not look for more records.
+        // Order: before any append. A shutdown that could not close every log leaves a clean shutdown marker,
+        // with which the next start would trust the catalogue and not look for more records.
         LastStop::take(&**disk).await?;
-        // Only the metadata log tells whether Apache Kafka has changed the files since a catalogue was written.
+        // Only the metadata log shows whether Apache Kafka has changed the files since a catalogue was
+        // written.
         let since = self.metadata.as_ref().and_then(|metadata| metadata.epochs).map(|it| it.ours_since);
         let mut catalogue = catalogue::read_all(&**disk, self.dirs[dir].1, since.unwrap_or(0)).await?;
         let is_outdated = catalogue.entries.is_empty() && !catalogue.outdated.is_empty();
@@ -156,7 +157,7 @@ impl Recovery {
     }
 }
 
-/// Finds the log of every frame. `found` is in the order of the files of each directory.
+/// Groups the frames by the log that they belong to. `found` is in the order of each directory's files.
 fn assign(found: Vec<PartitionFrames>, layout: &Layout<'_>, report: &mut Report) -> Vec<Replay> {
     let mut located = Vec::new();
     for one in found {
@@ -166,7 +167,7 @@ fn assign(found: Vec<PartitionFrames>, layout: &Layout<'_>, report: &mut Report)
             Err(why) => report.fail(format!("{}: {why}", layout.name(one.id)), &[one.dir]),
         }
     }
-    // Order: as at a start. What a log left in another directory precedes what it wrote in its own.
+    // Order: as at startup, frames that a log left in another directory precede those in its own.
     located.sort_by_key(|((dir, _), one)| (*dir == one.dir, one.number));
     let mut replays: BTreeMap<(usize, PartitionId), Replay> = BTreeMap::new();
     for ((dir, log), one) in located {
@@ -179,7 +180,7 @@ fn assign(found: Vec<PartitionFrames>, layout: &Layout<'_>, report: &mut Report)
 }
 
 impl OpenDir {
-    /// As much of the log's catalogue entry as can be relied on.
+    /// The part of the log's catalogue entry that can be trusted.
     fn entry(&self, replay: &Replay, layout: &Layout<'_>) -> Option<Entry> {
         let log = &replay.log;
         let entry = self.catalogue.entries.get(&(log.topic.clone(), log.partition))?;
@@ -187,8 +188,8 @@ impl OpenDir {
             let is_assigned = layout.is_assigned(log, replay.dir);
             return is_assigned.then(|| Entry { is_clean: false, ..entry.clone() });
         }
-        // Without a recovery point, damage to old records may pass for a torn write, and all that follows it is
-        // truncated. One that is outdated truncates nothing.
+        // Without a recovery point, corruption in old records may look like a torn write, and everything
+        // after it would be truncated. An outdated recovery point truncates nothing.
         layout.is_stored(log).then(|| Entry {
             topic: entry.topic.clone(),
             partition: entry.partition,
@@ -214,7 +215,8 @@ impl OpenDir {
         }
         let is_incomplete = cuts::tell(&log) || !given_up.is_empty();
         if is_incomplete {
-            // Order: before the commit logs go, after which nothing tells that these offsets were used.
+            // Order: before the commit logs are removed, after which nothing shows that these offsets were
+            // used.
             // Kafka: its controllers raise the leader epoch at every restart of a broker anyway.
             self.wants_new_epochs
                 .get_or_try_init(|| write_atomically(&*self.disk, UNSYNCED, Vec::new()))

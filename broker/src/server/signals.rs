@@ -1,4 +1,5 @@
-//! SIGTERM and SIGINT: the first stops gracefully, the second at once. Before clients are let in the first ends the start.
+//! Handles SIGTERM and SIGINT. The first signal starts a graceful shutdown and the second exits immediately.
+//! Before clients are accepted, the first one aborts the startup.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,15 +15,16 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::admin::systemd;
 
-/// What a shell reports for a process that SIGTERM ended.
+/// The exit code that a shell reports for a process killed by SIGTERM.
 const TERMINATED: i32 = 143;
 
-/// A file that reaches the limit of `ulimit -f` fails one write then, not the process.
+/// Handles SIGXFSZ, so that exceeding `ulimit -f` fails the write instead of killing the process.
 pub(crate) fn outlive_file_size_limit() -> io::Result<()> {
     signal_hook::flag::register(SIGXFSZ, Arc::default()).map(drop)
 }
 
-/// Watches from a thread of its own, so that a stuck core cannot keep the process from ending. `is_open`: clients are let in.
+/// Waits for signals on a dedicated thread, so that a stuck core cannot keep the process from exiting.
+/// `is_open` is set once clients are accepted.
 pub(crate) fn stop_on_signal(
     cores: Arc<OnceLock<Handle>>,
     is_open: Arc<AtomicBool>,
@@ -37,7 +39,7 @@ pub(crate) fn stop_on_signal(
         runtime.block_on(async {
             let signal = wait(&mut terminate, &mut interrupt).await;
             if !is_open.load(Ordering::Acquire) {
-                // Nobody was answered yet: the next start finds what a crash would leave.
+                // No request was served yet, so exit at once; the next start recovers as after a crash.
                 let _ = emulate_default_handler(signal);
             }
             tracing::info!("stopping; a second signal stops at once");
@@ -46,7 +48,8 @@ pub(crate) fn stop_on_signal(
             if tokio::time::timeout(patience, wait(&mut terminate, &mut interrupt)).await.is_err() {
                 tracing::error!(
                     ?patience,
-                    "not stopped within shutdown_timeout_ms; acknowledged records are safe"
+                    "shutdown did not complete within shutdown_timeout_ms; exiting now, acknowledged \
+                     records are safe"
                 );
             }
             std::process::exit(TERMINATED);

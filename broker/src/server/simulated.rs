@@ -1,5 +1,5 @@
-//! A broker whose machine is simulated. It begins behind what only a process has (locks, signals, HTTP, a line on standard
-//! output) and runs from there on what every broker runs.
+//! The simulator's entry point to a broker. It skips what only a real process has (locks, signals, HTTP, the
+//! banner) and otherwise runs the same code as every broker.
 
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -22,15 +22,15 @@ use crate::config::{CommandLine, Config, Sources};
 use crate::partition::home::Place;
 use crate::shard::{self, Shard, here};
 
-/// One broker, from its start to its end.
+/// One run of a simulated broker.
 pub struct Broker {
     start: Arc<Start>,
     started: mpsc::Receiver<Result<Vec<Listening>, ServerError>>,
 }
 
 impl Broker {
-    /// `settings`: as on the command line, `name=value`. The disk is its only data directory; what the start writes there
-    /// before its cores run is durable at once.
+    /// `settings` are `name=value` pairs, as on the command line. `disk` is the only data directory; what
+    /// startup writes to it before the cores run is durable immediately.
     pub fn new(
         settings: Vec<String>,
         cores: usize,
@@ -55,34 +55,35 @@ impl Broker {
         Ok(Self { start: Arc::new(start), started })
     }
 
-    /// What each core runs, from start to stop.
+    /// The main future of each core.
     pub fn core(&self) -> LocalFuture<'static, ()> {
         Box::pin(core(self.start.clone()))
     }
 
-    /// Clients are let in. Who is told to stop before that is not: it is killed.
+    /// Whether clients are accepted. Before that, a stop request must kill the broker instead.
     pub fn is_open(&self) -> bool {
         self.start.is_open.load(Ordering::Acquire)
     }
 
-    /// Once: that clients can come, or why the start was refused.
+    /// The result of startup, once it is known. Returned only once.
     pub fn started(&self) -> Option<Result<(), String>> {
         let told = self.started.try_recv().ok()?;
         Some(told.map(drop).map_err(|error| error.to_string()))
     }
 }
 
-/// Tells the core whose [`Here`] is in place to stop serving.
+/// Starts the shutdown of the core whose [`Here`] is installed.
 pub fn begin_closing() {
     membership::begin_closing(&here());
 }
 
-/// What the metrics page learns from another broker for the lag of a group. Runs on a core.
+/// Queries a partition's end offset from its leader, as `/metrics` does for consumer lag. Runs on a core.
 pub async fn end_at_leader(topic: &str, partition: i32) -> Option<i64> {
     here().ends_at_leaders(vec![(topic.into(), partition)]).await.pop().map(|(.., end_offset)| end_offset)
 }
 
-/// The partitions that fetches have visited, and the subscriptions that exist, over all cores. Runs on a core.
+/// The partitions that fetches have visited, and the subscriptions that exist, over all cores. Runs on a
+/// core.
 pub async fn fetch_counts() -> (u64, usize) {
     let count = |shard: &Rc<Shard>| -> LocalFuture<'static, (u64, usize)> {
         let subscriptions = shard.partitions.borrow().values().map(|it| it.subscriber_count()).sum();
@@ -91,12 +92,12 @@ pub async fn fetch_counts() -> (u64, usize) {
     here().on_every_core(count).await.into_iter().fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
 }
 
-/// What a core keeps on its thread.
+/// A core's thread-local state.
 #[derive(Default)]
 pub struct Here(Option<Rc<Shard>>);
 
 impl Here {
-    /// Exchanges it with what the thread has: before a core does anything, and after it.
+    /// Swaps this state with the thread's. Call it before and after running the core.
     pub fn swap(&mut self) {
         shard::swap_here(&mut self.0);
     }
@@ -121,7 +122,7 @@ fn configured(settings: Vec<String>, cores: usize) -> Result<Config, String> {
     Config::load(&sources).map_err(|error| error.to_string())
 }
 
-/// What [`data_dirs::prepare`] does with folders of the kernel's.
+/// The equivalent of [`data_dirs::prepare`] for an in-memory disk.
 fn look_at(disk: &MemoryDisk, config: &Config, random: &mut Random) -> Result<(String, DataDir), String> {
     let mut new_id = || Uuid::from_random(Uuid::from_u64_pair(random.any(), random.any()).0);
     let properties = match disk.contents(META_PROPERTIES) {

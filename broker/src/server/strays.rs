@@ -1,4 +1,5 @@
-//! At a member's start: removes what is stored of replicas that it no longer has, or was assigned again.
+//! At a cluster member's startup, removes the stored replicas that it no longer hosts or that were assigned
+//! to it again.
 
 use std::collections::{BTreeSet, HashMap};
 use std::future::ready;
@@ -19,10 +20,10 @@ use crate::partition::home::Home;
 use crate::partition::leftovers;
 use crate::shard::{PartitionId, Shard};
 
-/// One line.
+/// The clean shutdown marker has one line.
 const MARKER_BYTES_MAX: usize = 4096;
 
-/// What the metadata's history proves to be of no use.
+/// The stored data that the metadata history proves obsolete.
 pub(super) struct Obsolete {
     /// Ids of deleted topics, by name.
     pub(super) topics: HashMap<String, Vec<Uuid>>,
@@ -30,8 +31,9 @@ pub(super) struct Obsolete {
     pub(super) replicas: Arc<BTreeSet<(Uuid, i32)>>,
 }
 
-/// A directory of the last run that was formatted again, or copied to a new disk, has an unregistered id like one
-/// that was absent. Its replicas are current, so it counts as a new directory into which they were moved.
+/// Detects a directory of the last run that was reformatted or copied to a new disk. Its id is unregistered,
+/// like that of a directory that was absent, but its replicas are current. It is treated as a new directory
+/// into which they were moved.
 pub(super) async fn recognize_reformatted(
     shard: &Shard,
     dirs: &mut [DataDir],
@@ -70,8 +72,9 @@ pub(super) async fn set_superseded_aside(
     Ok(())
 }
 
-/// Before any log is opened. What is obsolete is renamed for deletion. Other directories of partitions that are
-/// not this broker's are renamed and kept, as Kafka does: the controllers may have lost metadata.
+/// Runs before any log is opened. Obsolete replicas are renamed for deletion. Other directories of partitions
+/// that this broker does not host are renamed to `-stray` and kept, as Kafka does, because the controllers
+/// may have lost metadata.
 pub(super) async fn set_aside(shard: &Shard, obsolete: &Obsolete) -> Result<(), Error> {
     for home in shard.homes.iter().filter(|home| home.place.is_log_dir) {
         let listing = list_partitions(&*home.disk).await?;
@@ -98,7 +101,7 @@ async fn set_one_aside(
     let dir = LogDir { topic: found.topic, partition: found.partition, topic_id: Uuid::ZERO };
     if found.state == FolderState::InUse {
         let owner = match leftovers::owner(&*home.disk, &dir).await {
-            // It may be no partition's directory at all.
+            // Without a topic id, this may not be a partition directory at all.
             Ok(None) => return Ok(()),
             owner => owner.ok().flatten(),
         };
@@ -124,7 +127,8 @@ fn random_id() -> Uuid {
     Uuid::from_u64_pair(host().random(), host().random())
 }
 
-/// Once catalogues and commit logs are read: forgets what they hold of those replicas, durably.
+/// Durably discards what the catalogues and commit logs hold of obsolete replicas. Call it after they are
+/// loaded.
 pub(super) async fn forget(shard: &Rc<Shard>, obsolete: &Obsolete) {
     let void = obsolete.replicas.clone();
     let forgetting = shard.on_every_core(move |shard| {

@@ -1,5 +1,5 @@
-//! Who may do what: handlers ask here before they do or say anything. Without an authorizer everybody may do everything, and
-//! asking costs next to nothing.
+//! Authorization. Request handlers check here before they act or reveal anything. Without an authorizer
+//! everything is allowed, and a check costs almost nothing.
 
 use cluster::access::{Asker, Operation, Resource, ResourceType, Rule};
 use cluster::metadata::ResourceKind;
@@ -13,7 +13,7 @@ use super::connections::Caller;
 pub(crate) mod audit;
 pub(crate) mod rights;
 
-/// What one caller may do by one request.
+/// Authorizes the operations of one caller in one request.
 #[derive(Clone, Copy)]
 pub(crate) struct Rights<'a> {
     shard: &'a Shard,
@@ -28,17 +28,19 @@ impl Shard {
 }
 
 impl Rights<'_> {
-    /// Whether the caller may do what it tries to do.
+    /// Authorizes an operation that the caller attempts.
     pub(crate) fn allow(&self, wants: Operation, with: Resource<'_>) -> bool {
         self.decide(wants, with, true)
     }
 
-    /// As [`Self::allow`] of what was not asked for by name, or can be had in another way: to go without is no attempt at anything.
+    /// Like [`Self::allow`], for a resource that the request did not name or can get in another way. A denial
+    /// does not count as an attempt in the audit log.
     pub(crate) fn show(&self, wants: Operation, with: Resource<'_>) -> bool {
         self.decide(wants, with, false)
     }
 
-    /// As [`Self::allow`] of a topic as those call it who produce and fetch. Kafka: that there is none of an id is no secret.
+    /// Like [`Self::allow`], for a topic as Produce and Fetch identify it, by name or id. Kafka: that a topic
+    /// id is unknown is not a secret.
     pub(crate) fn allow_topic(&self, wants: Operation, topic: TopicKey<'_>) -> bool {
         if self.shard.config.authorizer.is_none() {
             return true;
@@ -52,7 +54,7 @@ impl Rights<'_> {
         }
     }
 
-    /// As [`Self::allow`] of the settings of something, or how the refusal is called.
+    /// Like [`Self::allow`], for the configs of a resource. Returns the error code on denial.
     pub(crate) fn allow_configs(&self, wants: Operation, kind: i8, name: &str) -> Result<(), ErrorCode> {
         let (resource, error) = match ResourceKind::from_code(kind) {
             Some(ResourceKind::Topic) => (Resource::topic(name), ErrorCode::TOPIC_AUTHORIZATION_FAILED),
@@ -60,7 +62,7 @@ impl Rights<'_> {
             Some(ResourceKind::Broker | ResourceKind::BrokerLogger | ResourceKind::ClientMetrics) => {
                 (Resource::CLUSTER, ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
             }
-            // It is refused for that.
+            // An unknown resource type is rejected elsewhere.
             None => return Ok(()),
         };
         if self.allow(wants, resource) { Ok(()) } else { Err(error) }
@@ -85,7 +87,7 @@ impl Rights<'_> {
         authorizer.decide(&self.shard.image.borrow().security.acls, asker, wants, with)
     }
 
-    /// Whether the caller may do something with at least one resource of a kind.
+    /// Whether the caller may perform the operation on at least one resource of this type.
     pub(crate) fn allow_any(&self, wants: Operation, kind: ResourceType) -> bool {
         let Some(authorizer) = &self.shard.config.authorizer else { return true };
         let identity = self.caller.identity.borrow();
@@ -93,19 +95,19 @@ impl Rights<'_> {
         authorizer.allows_any(&self.shard.image.borrow().security.acls, asker, wants, kind)
     }
 
-    /// Whether nothing is kept from the caller.
+    /// Whether the caller may do everything: it is a super user, or there is no authorizer.
     pub(crate) fn are_all(&self) -> bool {
         let authorizer = self.shard.config.authorizer.as_ref();
         authorizer.is_none_or(|it| it.super_users.contains(&self.caller.identity.borrow().principal))
     }
 
-    /// What the caller may do with a resource, as clients are told: a bit for each operation.
+    /// The caller's authorized operations on a resource, as the protocol's bit field.
     pub(crate) fn operations(&self, with: Resource<'_>) -> i32 {
         let may = |operation: &&Operation| self.rule(**operation, with).allows();
         with.kind.operations().iter().filter(may).fold(0, |bits, operation| bits | 1 << operation.code())
     }
 
-    /// As [`Self::operations`] of the cluster; nothing for who may not see it.
+    /// Like [`Self::authorized_operations`], for the cluster; empty if the caller may not describe it.
     pub(crate) fn cluster_operations(&self) -> i32 {
         match self.allow(Operation::Describe, Resource::CLUSTER) {
             true => self.operations(Resource::CLUSTER),
@@ -114,10 +116,10 @@ impl Rights<'_> {
     }
 }
 
-/// Kafka's words for those who ask for ACLs where nothing goes by them.
+/// Kafka's error message for ACL requests when no authorizer is configured.
 pub(crate) const NO_AUTHORIZER: &str = "No Authorizer is configured.";
 
-/// What a refusal is called.
+/// Returns Kafka's message for an authorization error code.
 pub(crate) fn refusal(error: ErrorCode) -> Option<String> {
     let what = match error {
         ErrorCode::TOPIC_AUTHORIZATION_FAILED => "Topic",

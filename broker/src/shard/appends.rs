@@ -1,7 +1,8 @@
-//! The appends of a produce request, as one batch per core: one message to each other core and one back.
+//! Routes the appends of a Produce request as one batch per core: one message to each other core, and one
+//! back.
 //!
-//! This file is the side of the core that serves the connection. `batch.rs` appends on a partition's core,
-//! and `responders.rs` waits there on behalf of another core.
+//! This file runs on the core that serves the connection. `batch.rs` appends on the core that owns the
+//! partitions, and `responders.rs` waits there on behalf of another core.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -26,10 +27,10 @@ pub(crate) use batch::Terms;
 use batch::{Batch, Entry};
 use responders::{Origin, Responders};
 
-/// One core's state.
+/// One core's state of the produce path.
 #[derive(Default)]
 pub(crate) struct Appends {
-    /// Batches sent to other cores, by number. Each belongs to a [`Request`], which removes it.
+    /// Batches sent to other cores, by id. Each belongs to a [`Request`], which removes it.
     remote: RefCell<HashMap<u64, Remote>>,
     next_number: Cell<u64>,
     responders: Responders,
@@ -41,12 +42,13 @@ pub(crate) struct Appends {
 
 enum Remote {
     Waiting(Waker),
-    /// With the nanoseconds that the other core spent, if quotas are set.
+    /// The entries, and the nanoseconds that the other core spent on them if quotas are set.
     Returned(Vec<Entry>, u64),
 }
 
 impl Appends {
-    /// A batch has come back. Its request is gone if the connection has closed.
+    /// Stores a batch that another core has returned. If the connection has closed, the request is gone and
+    /// the batch is dropped.
     fn deliver(&self, number: u64, entries: Vec<Entry>, spent_ns: u64) {
         let returned = Remote::Returned(entries, spent_ns);
         let before = self.remote.borrow_mut().get_mut(&number).map(|it| std::mem::replace(it, returned));
@@ -68,7 +70,7 @@ impl Appends {
     }
 }
 
-/// Collects a request's partitions, in the order of the request.
+/// Collects a request's partitions, in request order.
 pub(crate) struct RequestBuilder<'a> {
     shard: &'a Rc<Shard>,
     outcomes: Vec<Outcome>,
@@ -92,11 +94,12 @@ impl<'a> RequestBuilder<'a> {
             *entries = self.shard.appends.spare_entries.take();
         }
         entries.push(Entry::new(self.outcomes.len(), id, records));
-        // Replaced by the entry's outcome.
+        // A placeholder, replaced later by the entry's outcome.
         self.refuse(ErrorCode::UNKNOWN_SERVER_ERROR);
     }
 
-    /// The ordered part: when this returns, all records are in their logs or in their cores' mailboxes.
+    /// The ordered part of the request: when this returns, all records are in their logs or in their cores'
+    /// mailboxes.
     pub(crate) fn start(self, terms: &Terms) -> Request {
         let Self { shard, outcomes, mut by_core } = self;
         let appends = &shard.appends;
@@ -118,18 +121,18 @@ impl<'a> RequestBuilder<'a> {
     }
 }
 
-/// A produce request whose appends have started.
+/// A Produce request whose appends have started.
 pub(crate) struct Request {
     shard: Rc<Shard>,
     outcomes: Vec<Outcome>,
     local: Option<Batch>,
-    /// Numbers of the batches that have not been collected.
+    /// The ids of the remote batches that have not been collected yet.
     remote: Range<u64>,
 }
 
 impl Request {
-    /// One outcome per partition, in the order of the request. A connection awaits its requests in order,
-    /// which both `timer` and `setbacks` rely on. Other cores apply the deadline to their batches.
+    /// Waits for one outcome per partition, in request order. A connection awaits its requests in order,
+    /// which both `timer` and `retries` rely on. Other cores apply the deadline to their own batches.
     pub(crate) async fn outcomes(&mut self, timer: &Timer, setbacks: &RefCell<Setbacks>) -> &[Outcome] {
         if let Some(batch) = &mut self.local {
             let entries = batch.finish(&self.shard, timer).await;

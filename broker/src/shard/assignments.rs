@@ -1,5 +1,6 @@
-//! Keeps the controller's record of where this core's replicas are stored in line with the disks. The rules are
-//! [`cluster::data_dirs::member`]'s. Every round compares again, so lost and late requests do no lasting harm.
+//! Keeps the controller's record of each replica's log directory in line with the disks
+//! (AssignReplicasToDirs). The rules are in [`cluster::data_dirs::member`]. Every round compares the two
+//! again, so lost or late requests do no lasting harm.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,42 +21,43 @@ use storage::disk::Class;
 use super::{PartitionId, Shard};
 use crate::log_limit::{FailureStreak, LogLimit};
 
-/// What is created together is reported together.
+/// The delay before sending, so that replicas created together are reported in one request.
 const BATCH_DELAY: Duration = Duration::from_millis(50);
 /// How long the metadata may take to show an assignment before it is sent again.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// A full follower that a leader takes back into the ISR at once leaves it no more often than this.
+/// The minimum interval at which followers on a full disk leave the ISR, in case their leader adds them back
+/// at once.
 const LEAVE_INTERVAL_NS: u64 = 5_000_000_000;
 
 #[derive(Default)]
 pub(super) struct Assignments {
-    /// Replicas whose assignment has to change.
+    /// Replicas whose directory assignment has to change.
     pending: RefCell<BTreeSet<PartitionId>>,
     is_sending: Cell<bool>,
     /// How many replicas this core has placed in each directory since `pending` was last empty.
     placed: RefCell<BTreeMap<Uuid, usize>>,
-    /// Followers that had no space for their leader's records, until the next round.
+    /// Followers that had no space for their leader's records. Cleared after each round.
     refusing: RefCell<BTreeSet<PartitionId>>,
     next_leave_ns: Cell<u64>,
-    /// At the last review of the disks, so some replicas may be suspended.
+    /// Whether a disk was full at the last check, in which case some replicas may be suspended.
     was_full: Cell<bool>,
     failures: FailureStreak,
     replaced_lines: LogLimit,
     suspended_lines: LogLimit,
 }
 
-/// What a replica needs.
+/// The action that a replica's directory assignment requires.
 enum Need {
     Nothing,
     Assignment(Uuid),
-    /// Its data directory is gone, and there is a leader to copy from.
+    /// The replica's log directory is gone, and there is a leader to replicate from.
     Replacement,
-    /// It is changing directories right now.
+    /// The replica is moving between log directories right now; check again in the next round.
     AnotherLook,
 }
 
 impl Shard {
-    /// Chooses the directory of a new replica that the controller has left to this broker.
+    /// Chooses a log directory for a new replica that the controller left unassigned.
     pub(super) fn place_new_replica(&self, id: PartitionId, registered: &Registered) {
         let is_new = registered.directory_of(self.config.node_id) == Some(directory::UNASSIGNED)
             && !self.places.borrow().contains_key(&id)
@@ -72,7 +74,8 @@ impl Shard {
         }
     }
 
-    /// Cores break ties differently, for they do not see each other's latest choices.
+    /// Chooses a log directory for a replica. Cores break ties differently, because they do not see each
+    /// other's latest choices.
     fn choose_directory(&self) -> Option<Uuid> {
         let mut placed = self.assignments.placed.borrow_mut();
         let homes = self.homes.iter().cycle().skip(self.core).take(self.homes.len());
@@ -89,7 +92,7 @@ impl Shard {
         Some(chosen)
     }
 
-    /// Has a replica's assignment changed, if it needs to.
+    /// Queues a replica for AssignReplicasToDirs if its assignment has to change.
     pub(super) fn review_assignment(self: &Rc<Self>, id: PartitionId) {
         if matches!(self.need_of(id), Need::Nothing) {
             return;
@@ -100,7 +103,8 @@ impl Shard {
         }
     }
 
-    /// Hands over what is led from a full disk, and makes it electable again when there is space.
+    /// Hands over the leaderships of replicas on a full disk, and makes them electable again once there is
+    /// free space.
     pub(super) fn review_full_disks(self: &Rc<Self>) {
         let (state, now_ns) = (&self.assignments, host().now_ns());
         let is_full = self.homes.iter().any(|home| home.stays_full());
@@ -125,7 +129,7 @@ impl Shard {
         let Some(assigned) = registered.directory_of(node_id) else { return Need::Nothing };
         let partition = self.partitions.borrow().get(&id).cloned();
         if partition.as_ref().is_some_and(|it| it.is_given_up.get()) {
-            // The repair assigns it from here on.
+            // From here on, the repair task manages the assignment.
             self.forget_place(id);
             return Need::Nothing;
         }
@@ -152,7 +156,8 @@ impl Shard {
         next.map_or(Need::Nothing, Need::Assignment)
     }
 
-    /// Whether a directory is none of `log.dirs`. Kafka: while one of those is unreadable, it may be that one.
+    /// Whether the assigned directory is not among `log.dirs`. Kafka: while one of those is unreadable, it
+    /// may be the assigned one.
     fn is_gone(&self, assigned: Uuid) -> bool {
         let mut log_dirs = self.homes.iter().filter(|home| home.place.is_log_dir);
         log_dirs.clone().count() == self.config.log_dirs.len()
@@ -168,12 +173,13 @@ impl Shard {
             if state.pending.borrow().is_empty() {
                 break;
             }
-            // Both are in the order of `pending`.
+            // `round` and `sent` are both sorted like `pending`.
             let key = |it: &Assignment| PartitionId { topic: it.topic_id, index: it.partition };
             let repeated = round.iter().filter(|it| sent.binary_search(&key(it)).is_ok()).count();
             self.report_repeats(repeated);
             sent = round.iter().map(key).collect();
-            // Order: no wait since the round was drawn up, or it could overtake a repair's or a move's request.
+            // Order: no await since the round was built, or this request could overtake that of a repair or a
+            // move.
             if let Err(error) = self.assign_to_dirs(round).await {
                 tracing::debug!(%error, "failed to report replica directories to the controller");
             }
@@ -200,7 +206,7 @@ impl Shard {
         }
     }
 
-    /// What to send now. Replicas that need nothing any more leave `pending`.
+    /// Returns the assignments to send now, and removes replicas that need no change from `pending`.
     fn next_round(&self) -> Vec<Assignment> {
         let mut round = Vec::new();
         self.assignments.pending.borrow_mut().retain(|&id| {
@@ -234,8 +240,9 @@ impl Shard {
         directory
     }
 
-    /// The assignment that recreates a lost replica. The log is created once the metadata shows it: a partial
-    /// one that a start found before that would be taken for the whole replica, moved here by hand.
+    /// Returns the assignment that recreates a lost replica. The log is created only once the metadata shows
+    /// the assignment; otherwise a startup could find a partial log and mistake it for the complete replica,
+    /// moved here by hand.
     fn replace(&self, id: PartitionId) -> Option<Uuid> {
         let partition = self.log_dir(id)?;
         for home in self.homes.iter().filter(|home| home.left.borrow().contains_key(&(id.topic, id.index))) {

@@ -1,5 +1,5 @@
-//! Connections from this core to other brokers, and one of their uses: to ask whether a batch belongs to a transaction
-//! that another broker coordinates.
+//! Connection pools from this core to the other brokers, and the AddPartitionsToTxn client, which adds or
+//! verifies partitions of a transaction that another broker coordinates.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,33 +24,36 @@ use crate::peer::{Peer, PeerError};
 
 #[derive(Default)]
 pub(crate) struct Brokers {
-    /// By broker id and lane.
+    /// The connection pools, by broker id and lane.
     peers: RefCell<BTreeMap<(i32, Lane), Rc<Peers>>>,
-    /// Partitions of `__transaction_state` whose last response took long: they wait for their replicas.
+    /// Partitions of `__transaction_state` whose last response was slow, because they wait for their
+    /// replicas.
     slow_coordinators: RefCell<BTreeSet<PartitionId>>,
 }
 
-/// Requests that share connections, and so may wait for each other.
+/// A class of requests that share a connection pool, and so may wait for each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lane {
-    /// A new transaction waits at its coordinator until the one before is over, so markers must never wait behind it.
+    /// AddPartitionsToTxn. A new transaction waits at its coordinator until the previous one has ended, so
+    /// transaction markers must never queue behind these requests.
     Admissions,
     SlowAdmissions,
     Markers,
-    /// For partitions that have let a marker time out.
+    /// Transaction markers for partitions on which a marker has timed out.
     SlowMarkers,
-    /// For the lag of groups.
+    /// ListOffsets requests for the lag of consumer groups.
     EndOffsets,
 }
 
-/// One request at a time on each, and each waits for replicas.
+/// The connections of one lane to one broker. Each carries one request at a time, and a request may wait for
+/// replication.
 struct Peers {
     idle: RefCell<Vec<Peer>>,
     turns: Arc<Semaphore>,
     failures: FailureStreak,
 }
 
-/// The right to send one request.
+/// A connection checked out of its pool, for sending one request.
 pub(super) struct Turn {
     broker: i32,
     peers: Rc<Peers>,
@@ -58,10 +61,10 @@ pub(super) struct Turn {
     _permit: OwnedSemaphorePermit,
 }
 
-/// Why another broker gave no response.
+/// Why a request to another broker got no response.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum BrokerError {
-    #[error("broker {0} has no listener for other brokers")]
+    #[error("broker {0} has registered no endpoint for the inter-broker listener")]
     NoAddress(i32),
     #[error("all connections to broker {0} are busy")]
     Busy(i32),
@@ -94,7 +97,7 @@ impl Turn {
 }
 
 impl Shard {
-    /// Waits for a free connection.
+    /// Waits for a free connection to `broker` in `lane`.
     pub(super) async fn turn_at(&self, broker: i32, lane: Lane) -> Result<Turn, BrokerError> {
         let address = self.address_of(broker).ok_or(BrokerError::NoAddress(broker))?;
         let none = || {
@@ -119,7 +122,7 @@ impl Shard {
         self.turn_at(broker, lane).await?.ask(request).await
     }
 
-    /// The broker that leads a partition, if it is another one.
+    /// Returns the leader of a partition if that is another broker.
     pub(crate) fn led_elsewhere(&self, id: PartitionId) -> Option<i32> {
         self.config.membership.as_ref()?;
         let image = self.image.borrow();
@@ -127,8 +130,8 @@ impl Shard {
         (leader != self.config.node_id && leader != NO_LEADER).then_some(leader)
     }
 
-    /// Has the coordinator of a transaction take partitions in, or (`only_verify`) say whether they are part of it, wherever it lives. One
-    /// answer for each partition.
+    /// Has the transaction coordinator, local or remote, add partitions to a transaction or, with
+    /// `only_verify`, verify that they are part of it. Returns one error code per partition.
     pub(crate) async fn admit_partitions(
         self: &Rc<Self>,
         request: AddPartitions,
@@ -137,7 +140,7 @@ impl Shard {
         let count = request.partitions.len();
         let id = self.partition_of::<Transactions>(&request.id);
         match id.and_then(|id| Some((self.led_elsewhere(id)?, id))) {
-            // Some KiB, which a transaction that stays here would carry around.
+            // Boxed because the future takes several KiB, which local transactions would otherwise carry too.
             Some(coordinator) => Box::pin(self.admit_elsewhere(coordinator, request, only_verify)).await,
             None if only_verify => self.verify_partitions(request).await,
             None => vec![self.add_partitions(request).await; count],

@@ -1,6 +1,6 @@
-//! How many bytes of requests under way a core holds in all. Beyond it readers wait; one connection at
-//! a time may always go on, so that the frames that fill the budget can be completed. Who fills the
-//! budget and sends nothing is in everybody's way, and cut off.
+//! Limits the memory that a core holds for partly read requests (`queued.max.request.bytes`). Above the
+//! limit, connections stop reading, except for one at a time, so that the frames that fill the budget can
+//! complete. A connection that fills the budget and then sends nothing blocks the others and is closed.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -8,29 +8,29 @@ use std::future::poll_fn;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-/// Frames smaller than this never wait: they are what other clients live on.
+/// Frames smaller than this never wait, so that other clients' ordinary requests continue.
 const FREE_BYTES: usize = 64 << 10;
 
-/// While the budget is exceeded, a larger frame must grow by `FREE_BYTES` within this time.
+/// While the budget is exceeded, a large frame must grow by `SMALL_FRAME_BYTES` within this time.
 const STALL_MAX: Duration = Duration::from_secs(5);
 
-/// Bytes of frames that are not whole yet, over all connections of a core.
+/// Counts the bytes of incomplete frames on all connections of a core.
 pub(crate) struct ReadBudget {
     bytes_max: usize,
     held: Cell<usize>,
-    /// What each connection holds, if it is not little.
+    /// The incomplete large frames, by connection.
     large: RefCell<BTreeMap<u64, Large>>,
     privileged: Cell<Option<u64>>,
     waiting: RefCell<VecDeque<Waker>>,
 }
 
-/// An unfinished frame of `FREE_BYTES` or more.
+/// An incomplete frame of `SMALL_FRAME_BYTES` or more.
 #[derive(Default)]
 struct Large {
     bytes: usize,
-    /// It is we who do not read.
+    /// The broker has paused reading, so a lack of progress is not the client's fault.
     waits: bool,
-    /// When it was last seen to have grown, and how large it was then.
+    /// When the frame was last seen to grow, and its size at that time.
     grown: Option<(u64, usize)>,
 }
 
@@ -50,7 +50,8 @@ impl ReadBudget {
         Share { budget: self, connection, held: Cell::new(0) }
     }
 
-    /// The connections to cut off. To be asked every second or so: it compares with what it saw before.
+    /// Returns the stalled connections, which should be closed. Call about once a second: it compares with
+    /// the previous call.
     pub(crate) fn stalled(&self, now_ns: u64) -> Vec<u64> {
         let is_exceeded = self.held.get() >= self.bytes_max;
         let mut large = self.large.borrow_mut();
@@ -96,7 +97,7 @@ impl ReadBudget {
     }
 }
 
-/// One connection's part of the budget; given back when dropped.
+/// One connection's part of the budget, released on drop.
 pub(crate) struct Share<'a> {
     budget: &'a ReadBudget,
     connection: u64,
@@ -104,7 +105,7 @@ pub(crate) struct Share<'a> {
 }
 
 impl Share<'_> {
-    /// Waits until this connection, holding `bytes` of an unfinished frame, may read on.
+    /// Waits until this connection, which holds `bytes` of an incomplete frame, may continue reading.
     pub(crate) async fn room(&self, bytes: usize) {
         self.hold(bytes);
         poll_fn(|context| {
@@ -154,7 +155,7 @@ mod tests {
         first.hold(900 << 10);
         second.hold(200 << 10);
         small.hold(100);
-        assert!(budget.may_read(1, 900 << 10), "the first to ask is privileged");
+        assert!(budget.may_read(1, 900 << 10), "the first connection to check is privileged");
         assert!(!budget.may_read(2, 200 << 10), "others wait");
         assert!(budget.may_read(3, 100), "small frames never wait");
         drop(first);
@@ -172,7 +173,7 @@ mod tests {
         };
         hold(0, 500, false);
         for second in 0..20 {
-            assert!(budget.stalled(second * SECOND).is_empty(), "there is room");
+            assert!(budget.stalled(second * SECOND).is_empty(), "the budget is not exceeded");
         }
         hold(1, 500, false);
         hold(2, 500, true);
@@ -181,7 +182,7 @@ mod tests {
         hold(1, 563, false);
         assert!(budget.stalled(24 * SECOND).is_empty());
         hold(1, 564, false);
-        assert_eq!(budget.stalled(25 * SECOND), [0], "who waits, is small or goes on is left alone");
+        assert_eq!(budget.stalled(25 * SECOND), [0], "paused, small and growing frames are left alone");
         assert_eq!(budget.stalled(30 * SECOND), [0, 1]);
     }
 }

@@ -1,5 +1,6 @@
-//! What this core's logs look like, kept beside them so that a start reads one file per core and not
-//! every folder. Read once at start, written by a chore while running and sealed at a clean stop.
+//! Catalogues: a summary of this core's logs in each log directory, so that startup reads one file per core
+//! instead of every partition directory. They are read at startup, rewritten periodically and sealed at a
+//! clean shutdown.
 
 use std::rc::Rc;
 
@@ -21,37 +22,39 @@ use crate::controller::Epochs;
 use crate::partition::home::Home;
 use crate::partition::noted;
 
-/// Kafka's checkpoint files are far smaller for any number of partitions that fits a broker.
+/// A size limit far above that of Kafka's checkpoint files for any number of partitions that a broker can
+/// hold.
 const CHECKPOINT_BYTES_MAX: usize = 64 << 20;
 
-/// Where a closed log ends, for Kafka's own checkpoint files.
+/// The offsets of a closed log, for Kafka's checkpoint files.
 #[derive(Clone, Debug)]
 pub(crate) struct Closed {
-    /// Index of its data directory.
+    /// The index of the log's log directory.
     pub(crate) home: usize,
     pub(crate) topic: String,
     pub(crate) partition: i32,
     pub(crate) start_offset: i64,
     pub(crate) end_offset: i64,
-    /// Below the end where others may lack the last of it.
+    /// Lower than `end_offset` if other replicas may lack the last records.
     pub(crate) high_watermark: i64,
 }
 
-/// What the last stop left in one data directory.
+/// What the last shutdown left in one log directory.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LastStop {
-    /// Whoever ran last, Apache Kafka perhaps, has closed all logs.
+    /// The last process, Millstream or Apache Kafka, closed all logs.
     was_in_order: bool,
     seal: Option<Seal>,
 }
 
 impl LastStop {
-    /// The registration of the run that ended in order.
+    /// The broker epoch of the run that shut down cleanly.
     pub(crate) fn broker_epoch(&self) -> Option<i64> {
         self.seal.as_ref().map(|seal| seal.broker_epoch)
     }
 
-    /// Reads the marker of a clean stop and takes it away, durably: from here on a crash is a crash.
+    /// Reads the clean shutdown marker and removes it durably, so that a crash from now on is detected as
+    /// one.
     pub(crate) async fn take(disk: &dyn Disk) -> Result<Self, Error> {
         let Some(marker) = read_whole(disk, CLEAN_SHUTDOWN, CHECKPOINT_BYTES_MAX).await? else {
             return Ok(Self::default());
@@ -82,14 +85,15 @@ fn seal(broker_epoch: i64, recovery_points: &[u8]) -> Seal {
     Seal { broker_epoch, recovery_points_crc: protocol::crc32c::crc32c(recovery_points) }
 }
 
-/// No reason not to start: only a running broker can make room.
+/// Ignores a full disk. It must not prevent startup, because only a running broker can free space.
 fn unless_full(written: Result<(), Error>) -> Result<(), Error> {
     written.or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })
 }
 
 impl Shard {
-    /// With another count of cores than before, each has to replace a file that has others' entries. Until all have, the file of a core
-    /// that is not there keeps everything. Says for which directories, by their indexes.
+    /// Prepares for a changed number of cores, after which each core must replace a file that holds other
+    /// cores' entries. Until all have done so, a file named after a nonexistent core holds all entries.
+    /// Returns the indexes of the affected log directories.
     pub(crate) async fn gather_catalogues(&self, epochs: Epochs) -> Result<Vec<usize>, Error> {
         let mut gathered = Vec::new();
         for (at, home) in self.homes.iter().enumerate() {
@@ -111,7 +115,8 @@ impl Shard {
         Ok(gathered)
     }
 
-    /// Once every core has read what was gathered.
+    /// Writes this core's catalogues in the gathered directories. Call after every core has read the gathered
+    /// file.
     pub(crate) async fn rewrite_catalogues(&self, gathered: &[usize]) -> Result<(), Error> {
         for home in gathered.iter().map(|at| &self.homes[*at]) {
             unless_full(self.write_catalogue(home, None).await.inspect_err(|_| home.changed.set(true)))?;
@@ -119,7 +124,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Takes what the catalogues say of this core's partitions. Something unusable costs time, not data.
+    /// Loads the catalogue entries of this core's partitions. An unusable catalogue costs time but no data.
     pub(crate) async fn load_catalogues(
         self: &Rc<Self>,
         stops: Vec<LastStop>,
@@ -130,7 +135,7 @@ impl Shard {
             home.was_in_order.set(stop.was_in_order);
             let known = catalogue::read_all(&*home.disk, home.directory_id.get(), epochs.ours_since).await?;
             for (file, damage) in &known.unusable {
-                tracing::warn!(file, %damage, "catalogue is rebuilt");
+                tracing::warn!(file, %damage, "ignoring an unusable catalogue; the catalogue is rebuilt from the logs");
             }
             let is_clean = stop.seal.is_some() && known.seal == stop.seal;
             home.sequence.set(known.next_sequence);
@@ -139,7 +144,7 @@ impl Shard {
                 noted::read(&*home.disk, stop.was_in_order || epochs.kafka_ran_last()).await?;
             self.load_cleaner_offsets(home).await?;
             self.load_high_watermarks(home).await?;
-            // Also a sign that the directory was used: see `cluster::data_dirs`.
+            // The first catalogue also marks the directory as used; see `cluster::data_dirs`.
             let is_first = known.cores.is_empty() && self.core == 0;
             for mut entry in known.entries.into_values() {
                 entry.is_clean &= is_clean;
@@ -147,7 +152,8 @@ impl Shard {
                     lies_in.changed.set(lies_in.changed.get() || !Rc::ptr_eq(&lies_in, home));
                     lies_in.know(entry);
                 } else if self.config.membership.is_some() {
-                    // The replica may come back to this directory, and must not find the entry.
+                    // Rewrite the catalogue: the replica may return to this directory and must not find the
+                    // old entry.
                     let id = PartitionId { topic: Uuid(entry.topic_id), index: entry.partition };
                     home.changed.set(home.changed.get() || self.owner(id) == self.core);
                 }
@@ -159,8 +165,9 @@ impl Shard {
         Ok(())
     }
 
-    /// The directory that an entry is of use for: if it is this core's, and was noted where the log belongs. The folder may
-    /// have been moved since. Earlier versions noted the metadata log, too, which is opened as it lies there.
+    /// Returns the log directory to which a catalogue entry applies, if the partition is this core's and the
+    /// entry was found in its assigned directory. The partition directory may have been moved since. Earlier
+    /// versions also listed the metadata log, which is always opened without an entry.
     fn keeps(&self, noted_in: &Home, entry: &catalogue::Entry) -> Option<Rc<Home>> {
         let id = PartitionId { topic: Uuid(entry.topic_id), index: entry.partition };
         if self.owner(id) != self.core {
@@ -175,7 +182,7 @@ impl Shard {
         (belongs == id || belongs == suspended(id)).then_some(lies_in)
     }
 
-    /// Removes the files of cores that there no longer are, once all others are written.
+    /// Removes the catalogues of cores that no longer exist. Call after all other catalogues are written.
     pub(crate) async fn remove_stale_catalogues(&self) -> Result<(), Error> {
         for home in &self.homes {
             for entry in home.disk.list("").await.map_err(|error| Error::io("", error))? {
@@ -189,7 +196,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Writes what changed since the last time. Failing costs the next start time, nothing else.
+    /// Rewrites the catalogues that have changed. A failure only makes the next startup slower.
     pub(crate) async fn checkpoint(self: &Rc<Self>) {
         for home in self.homes.iter().filter(|home| !home.is_offline.get()) {
             let Some(turn) = self.turn_to_note().await else { return };
@@ -201,7 +208,7 @@ impl Shard {
             {
                 home.changed.set(true);
                 if home.checkpoint_lines.admit(host().now_ns()).is_some() {
-                    tracing::warn!(%error, "catalogue cannot be written");
+                    tracing::warn!(%error, "failed to write the catalogue; the next start may take longer");
                 }
             }
             drop(turn);
@@ -210,7 +217,7 @@ impl Shard {
         self.checkpoints.set(self.checkpoints.get() + 1);
     }
 
-    /// [`Self::checkpoint`] on every core.
+    /// Runs [`Self::checkpoint`] on every core.
     pub(crate) async fn checkpoint_all(self: &Rc<Self>) {
         let writing = self.on_every_core(|shard| {
             let shard = shard.clone();
@@ -219,7 +226,7 @@ impl Shard {
         writing.await;
     }
 
-    /// Takes new entries of the open logs of a directory; false if nothing changed.
+    /// Updates the entries of the open logs in a log directory. Returns whether anything changed.
     fn collect(&self, home: &Rc<Home>) -> bool {
         let mut changed = home.changed.replace(false);
         for partition in self.partitions.borrow().values() {
@@ -242,8 +249,9 @@ impl Shard {
         catalogue::write(&*home.disk, &header, &frames).await
     }
 
-    /// Opens what a crash left and nobody has asked for since. The marker of a clean stop speaks for it, too, and Apache Kafka,
-    /// which then takes each file as it is, does not start on one with room behind its content.
+    /// Opens, and so recovers, the logs that a crash left and that were not used since. The clean shutdown
+    /// marker covers them too, and Apache Kafka, which then trusts every file, does not start on a segment
+    /// with preallocated space after its content.
     async fn open_what_a_crash_left(self: &Rc<Self>) {
         for home in self.homes.iter().filter(|home| !home.was_in_order.get()) {
             let is_left = |entry: &&catalogue::Entry| !entry.is_clean;
@@ -254,7 +262,7 @@ impl Shard {
             let left: Vec<_> = home.known.borrow().values().filter(is_left).map(id).collect();
             for id in left {
                 if let Ok(partition) = self.partition(id) {
-                    // If it cannot be opened, that was said.
+                    // A failure to open has already been logged.
                     let _ = partition.opened().await;
                 }
             }
@@ -262,7 +270,7 @@ impl Shard {
         }
     }
 
-    /// Closes every log of this core.
+    /// Closes every log of this core and returns their final offsets.
     pub(crate) async fn close_partitions(self: &Rc<Self>) -> Vec<Closed> {
         self.end_noting().await;
         self.end_following().await;
@@ -276,7 +284,7 @@ impl Shard {
                 Ok(Some(entry)) => _ = partition.home().know(entry),
                 Ok(None) => {}
                 Err(error) => {
-                    tracing::error!(topic = &*partition.topic, partition = partition.index, %error, "log cannot be closed; the next start recovers it");
+                    tracing::error!(topic = &*partition.topic, partition = partition.index, %error, "failed to close the log; the next start recovers it");
                 }
             }
         }
@@ -302,8 +310,8 @@ impl Shard {
         all
     }
 
-    /// Core 0, when every log is closed: Kafka's checkpoint files, every core's sealed catalogue, and
-    /// last the marker that makes the stop a clean one.
+    /// Completes a clean shutdown on core 0, after every log is closed. Writes Kafka's checkpoint files, then
+    /// every core's sealed catalogue, and finally the clean shutdown marker.
     pub(crate) async fn seal(self: &Rc<Self>, closed: &[Closed], broker_epoch: i64) -> Result<(), Error> {
         self.save_cleaner_offsets().await?;
         let mut seals = Vec::new();

@@ -1,5 +1,5 @@
-//! `log-start-offset-checkpoint`, kept while the broker runs: where DeleteRecords has moved a log's start to is for good,
-//! whatever becomes of the catalogue.
+//! Writes `log-start-offset-checkpoint` and the high watermark checkpoint while the broker runs. The former
+//! makes a log start offset set by DeleteRecords permanent, even if the catalogue is lost.
 
 use std::rc::Rc;
 
@@ -16,10 +16,11 @@ use crate::partition::Partition;
 use crate::partition::home::Home;
 use crate::partition::noted::Noted;
 
-/// For any number of partitions that fits a broker it is far smaller.
+/// A size limit far above that of a checkpoint file for any number of partitions that a broker can hold.
 const FILE_BYTES_MAX: usize = 64 << 20;
 
-/// A start that DeleteRecords has moved on. Any other follows from the segments.
+/// Returns the log start offset if DeleteRecords has advanced it. Otherwise it follows from the first
+/// segment.
 fn moved_start(entry: &Entry) -> Option<PartitionOffset> {
     let first = entry.segments.first().map_or(0, |segment| segment.base_offset);
     let offset = entry.log_start_offset;
@@ -28,20 +29,22 @@ fn moved_start(entry: &Entry) -> Option<PartitionOffset> {
 }
 
 impl Shard {
-    /// For tasks that write down what this core knows of its logs, and on core 0 what all do: one at a time, for two would write
-    /// the same file, and none once the broker stops, for what it then writes is to stay.
+    /// Takes the lock for writing this core's catalogues and, on core 0, the checkpoint files, because two
+    /// tasks would write the same file. Returns `None` during shutdown, whose own writes must not be
+    /// overwritten.
     pub(super) async fn turn_to_note(&self) -> Option<MutexGuard<'_, ()>> {
         let turn = self.noting.lock().await;
         (!self.is_closing()).then_some(turn)
     }
 
-    /// Nobody has the turn, and nobody gets it any more.
+    /// Waits for the current holder of the checkpoint lock. During shutdown no other task gets it.
     pub(super) async fn end_noting(&self) {
         debug_assert!(self.is_closing());
         drop(self.noting.lock().await);
     }
 
-    /// Logs of this core that only the files tell of: nobody has opened them yet.
+    /// Returns this core's logs that appear only in the checkpoint files, because they have not been opened
+    /// yet.
     pub(super) fn noted_alone(&self, home: &Home) -> Vec<Noted> {
         let (noted, known) = (home.noted.borrow(), home.known.borrow());
         let is_ours = |noted: &Noted| {
@@ -52,7 +55,7 @@ impl Shard {
         alone.map(|(_, noted)| noted.clone()).collect()
     }
 
-    /// Has the file written if starts have moved since.
+    /// Has core 0 rewrite `log-start-offset-checkpoint` if a log start offset has changed.
     pub(super) async fn follow_log_starts(self: &Rc<Self>, home: &Home) {
         let moved: Vec<_> = home.known.borrow().values().filter_map(moved_start).collect();
         if home.moved_starts.replace(moved.clone()) == moved {
@@ -63,12 +66,12 @@ impl Shard {
             Box::pin(async move { shard.save_log_starts().await })
         });
         if let Err(error) = saving.await {
-            tracing::warn!(%error, "log-start-offset-checkpoint cannot be written");
+            tracing::warn!(%error, "failed to write log-start-offset-checkpoint");
             home.moved_starts.take();
         }
     }
 
-    /// Core 0: one file a directory, from what all cores know.
+    /// Core 0 only: writes one file per log directory with the offsets of all cores.
     async fn save_log_starts(self: &Rc<Self>) -> Result<(), Error> {
         let Some(_turn) = self.turn_to_note().await else { return Ok(()) };
         let told = self
@@ -84,7 +87,7 @@ impl Shard {
         Ok(())
     }
 
-    /// What was written down of logs that other brokers have, too: up to where everybody had them.
+    /// Loads the high watermark checkpoint, which applies to partitions replicated on other brokers.
     pub(super) async fn load_high_watermarks(&self, home: &Home) -> Result<(), Error> {
         if self.config.membership.is_none() {
             return Ok(());
@@ -96,7 +99,8 @@ impl Shard {
         Ok(())
     }
 
-    /// True if some have moved since.
+    /// Records the current high watermarks of the replicated partitions in a log directory. Returns whether
+    /// any changed.
     pub(super) fn collect_high_watermarks(&self, home: &Rc<Home>) -> bool {
         let mut noted = home.high_watermarks.borrow_mut();
         let mut has_moved = false;
@@ -109,7 +113,8 @@ impl Shard {
         has_moved
     }
 
-    /// `replication-offset-checkpoint`, on core 0 of a member, for all cores.
+    /// Core 0 of a cluster member: writes the high watermark checkpoint, `replication-offset-checkpoint`, for
+    /// all cores.
     pub(super) async fn save_high_watermarks(self: &Rc<Self>) {
         let Some(_turn) = self.turn_to_note().await else { return };
         let told = self.on_every_core(|shard| {
@@ -128,7 +133,7 @@ impl Shard {
                 if let Err(error) = written
                     && home.checkpoint_lines.admit(host().now_ns()).is_some()
                 {
-                    tracing::warn!(%error, "replication-offset-checkpoint cannot be written");
+                    tracing::warn!(%error, "failed to write the high watermark checkpoint (replication-offset-checkpoint)");
                 }
             }
         }
@@ -146,7 +151,7 @@ impl Shard {
     }
 
     fn log_starts(&self, home: &Home) -> Vec<PartitionOffset> {
-        // Not `moved_starts`, which are empty until this core has followed them for the first time.
+        // Not `moved_starts`, which is empty until this core first runs `checkpoint_log_starts`.
         let mut starts: Vec<_> = home.known.borrow().values().filter_map(moved_start).collect();
         let alone = self.noted_alone(home).into_iter().filter(|noted| noted.start_offset > 0);
         starts.extend(alone.map(|noted| PartitionOffset {

@@ -1,5 +1,5 @@
-//! What a core does on its own: closes idle connections, watches the disk's room, expires producers,
-//! writes checkpoints. Each in small steps, at low priority.
+//! A core's periodic background tasks: closing idle connections, checking free disk space, expiring
+//! producers, writing checkpoints. They run in small steps at low priority. Also collects the core's gauges.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,29 +13,31 @@ use crate::metrics::groups::GroupMetrics;
 use crate::metrics::{Snapshot, Value};
 
 const SPACE_EVERY: Duration = Duration::from_millis(500);
-/// With less free space writes fail, however small the reserve is.
+/// Below this much free space writes fail, however small the reserve is.
 const LEAD_BYTES_MIN: u64 = 1 << 20;
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(5);
-/// How soon after a recovery, so that what was read then is not read at the next start too.
+/// How soon a checkpoint follows a log recovery, so that the next startup does not read the same data again.
 const RECOVERED_EVERY: Duration = Duration::from_millis(200);
-/// Kafka looks every half of `replica.lag.time.max.ms`, and so may see it late.
+/// Kafka checks only every half of `replica.lag.time.max.ms`, and so may notice a lagging follower late.
 const ISR_EVERY: Duration = Duration::from_secs(1);
 const EXPIRE_EVERY: Duration = Duration::from_secs(60);
 const RETRY_EVERY: Duration = Duration::from_secs(60);
 const IDLE_EVERY: Duration = Duration::from_secs(1);
-/// How long a login may take. Until then anybody holds a descriptor, and a place among `max.connections`.
+/// How long authentication may take. Until it completes, an unknown client holds a file descriptor and counts
+/// against `max.connections`.
 const LOGIN_MAX_NS: u64 = 60_000_000_000;
-/// What was read ahead is kept so long for its reader, and no longer than twice that.
+/// Read-ahead data is kept for its reader at least this long, and at most twice as long.
 const AGE_EVERY: Duration = Duration::from_secs(5);
 const CLIENTS_EVERY: Duration = Duration::from_secs(1);
 const STALLED_EVERY: Duration = Duration::from_millis(500);
-/// How often it is looked whether keys of identity providers are due.
+/// How often to check whether an identity provider's keys are due for a refresh.
 const JWKS_EVERY: Duration = Duration::from_secs(1);
 const KEYS_EVERY: Duration = Duration::from_secs(5);
 const NEWCOMERS_EVERY: Duration = Duration::from_millis(500);
 const QUOTAS_EVERY: Duration = Duration::from_secs(10);
 
-/// Starts them; they end with the shard. Some open logs, so catalogues and commit logs are read first.
+/// Starts the tasks, which run until the shard closes. Some of them open logs, so catalogues and commit logs
+/// must be loaded first.
 pub(crate) async fn start(shard: &Rc<Shard>) {
     watch_space(shard).await;
     every(shard, SPACE_EVERY, |shard| Box::pin(async move { watch_space(&shard).await }));
@@ -95,7 +97,7 @@ fn every(
     );
 }
 
-/// One at a time: two would write the same file.
+/// Writes the catalogues if they are due. Only one task calls this, because two would write the same file.
 async fn checkpoint(shard: &Rc<Shard>) {
     let now_ns = host().now_ns();
     let is_due = now_ns - shard.checkpointed_ns.get() >= CHECKPOINT_EVERY.as_nanos() as u64;
@@ -109,12 +111,13 @@ async fn checkpoint(shard: &Rc<Shard>) {
     }
 }
 
-/// Keeps a reserve: under it produce is refused with a retriable error, all else goes on.
+/// Protects the free space reserve. Below it, Produce is rejected with a retriable error while everything
+/// else continues.
 async fn watch_space(shard: &Shard) {
     for home in shard.homes.iter().filter(|home| !home.is_offline.get()) {
         match home.disk.space() {
             Ok(space) => {
-                // Some filesystems do not tell: without any size it is unknown, not full.
+                // Some filesystems report no size at all, which means unknown rather than full.
                 let is_full = space.total_bytes > 0 && space.free_bytes < shard.config.reserve_bytes;
                 let is_short = is_full || (space.total_bytes > 0 && space.free_bytes < LEAD_BYTES_MIN);
                 home.full_since_ns.set(is_short.then(|| home.full_since_ns.get().unwrap_or(host().now_ns())));
@@ -122,13 +125,15 @@ async fn watch_space(shard: &Shard) {
                     tracing::warn!(
                         free_bytes = space.free_bytes,
                         is_full,
-                        "room on the data directory's disk"
+                        "free space (room on the data directory's disk) crossed the reserve; produce \
+                         requests are rejected while it is full"
                     );
                 }
             }
-            // Open files may go on in a directory that is gone.
+            // Check for a failed directory here, because open files can keep working after their directory is
+            // gone.
             Err(_) if home.fails().await => {}
-            Err(error) => tracing::warn!(%error, "free space cannot be asked for"),
+            Err(error) => tracing::warn!(%error, "failed to query the free space of the data directory"),
         }
     }
 }
@@ -137,7 +142,7 @@ fn tick_writes(shard: &Shard) {
     shard.homes.iter().filter(|home| !home.is_offline.get()).for_each(|home| home.tick_writes());
 }
 
-/// Forgets idempotent producers that were silent for producer.id.expiration.ms.
+/// Expires idempotent producers that have been idle for `producer.id.expiration.ms`.
 pub(super) fn expire_producers(shard: &Shard) {
     let now_ms = host().wall_ms();
     for log in shard.partitions.borrow().values().filter_map(|partition| partition.log()) {
@@ -145,7 +150,7 @@ pub(super) fn expire_producers(shard: &Shard) {
     }
 }
 
-/// Files that could not be written beside the records.
+/// Retries failed writes of the logs' auxiliary files.
 fn retry_upkeep(shard: &Shard) {
     for partition in shard.partitions.borrow().values() {
         if let Some(log) = partition.log() {
@@ -177,7 +182,7 @@ fn close_stalled(shard: &Shard) {
     if !stalled.is_empty() {
         tracing::warn!(
             connections = stalled.len(),
-            "closed: their unfinished requests fill queued.max.request.bytes"
+            "closed stalled connections whose unfinished requests fill queued.max.request.bytes"
         );
         shard.connections.close(&stalled);
     }
@@ -185,12 +190,12 @@ fn close_stalled(shard: &Shard) {
 
 fn group_values(groups: &GroupMetrics) -> [Value; 6] {
     [
-        Value::gauge("group_members", "Members of groups that live on this core", groups.members as u64),
+        Value::gauge("group_members", "Members of the groups that this core coordinates", groups.members as u64),
         Value::gauge("group_offsets", "Offsets that groups have committed", groups.offsets as u64),
         Value::count("group_rebalances", "Rebalances of groups", groups.rebalances),
         Value::count(
             "group_offsets_expired",
-            "Committed offsets that were kept long enough",
+            "Committed offsets that expired after their retention time",
             groups.offsets_expired,
         ),
         Value::gauge(
@@ -200,7 +205,7 @@ fn group_values(groups: &GroupMetrics) -> [Value; 6] {
         ),
         Value::gauge(
             "group_partitions_loading",
-            "Partitions of __consumer_offsets that are being read",
+            "Partitions of __consumer_offsets that are being loaded",
             groups.loading as u64,
         ),
     ]
@@ -212,17 +217,18 @@ fn replica_values(shard: &Shard) -> [Value; 4] {
         Value::gauge("led_partitions", "Partitions of this core that this broker leads", counts.led as u64),
         Value::gauge(
             "followed_partitions",
-            "Partitions of this core that this broker has from others",
+            "Partitions of this core for which this broker is a follower",
             counts.followed as u64,
         ),
         Value::gauge(
             "under_replicated_partitions",
-            "Partitions led here of which some replicas are not in sync",
+            "Partitions led by this broker with replicas outside the ISR",
             counts.under_replicated as u64,
         ),
         Value::gauge(
             "under_min_isr_partitions",
-            "Partitions led here with fewer replicas in sync than min.insync.replicas: acks=all is refused",
+            "Partitions led by this broker whose ISR is below min.insync.replicas, so that acks=all is \
+             rejected",
             counts.under_min_isr as u64,
         ),
     ]
@@ -236,7 +242,7 @@ fn commit_log_values(shard: &Shard) -> [Value; 4] {
         Value::count("commit_log_writes", "Durable writes to commit logs", sum(|it| it.written().rounds)),
         Value::count(
             "commit_log_flushes",
-            "Flushes of logs that went with those writes",
+            "Log flushes included in those writes",
             sum(|it| it.written().frames),
         ),
         Value::count(
@@ -252,7 +258,7 @@ fn commit_log_values(shard: &Shard) -> [Value; 4] {
     ]
 }
 
-/// A core's metrics, with what is counted at the moment of asking.
+/// Returns a core's metrics, including the gauges that are computed on demand.
 pub(crate) fn measure(shard: &Shard) -> Snapshot {
     let mut snapshot = shard.metrics.snapshot();
     let open = shard.partitions.borrow().values().filter_map(|partition| partition.log()).collect::<Vec<_>>();
@@ -264,15 +270,15 @@ pub(crate) fn measure(shard: &Shard) -> Snapshot {
     snapshot.values.extend(commit_log_values(shard));
     snapshot.values.extend([
         Value::gauge("mailbox_jobs", "Jobs sent to this core that have not run", load.mailbox as u64),
-        Value::gauge("disk_transfers", "File reads and writes under way", load.transfers as u64),
+        Value::gauge("disk_transfers", "File reads and writes in flight", load.transfers as u64),
         Value::gauge(
             "disk_transfers_waiting",
-            "File reads and writes that wait for their turn",
+            "File reads and writes that are queued",
             load.transfers_waiting as u64,
         ),
         Value::gauge(
             "fetches_waiting",
-            "Fetches, by cores asked, that wait for records",
+            "Fetches that wait for records, counted once per core that they read from",
             shard.reads.waiting() as u64,
         ),
         Value::gauge("connections", "Open connections", shard.connections.len() as u64),
@@ -285,7 +291,7 @@ pub(crate) fn measure(shard: &Shard) -> Snapshot {
         Value::gauge("log_bytes", "Bytes of the open logs", open.iter().map(|log| log.size_bytes()).sum()),
         Value::gauge(
             "disk_full",
-            "1 while appends are refused for want of room",
+            "1 while appends are rejected because the disk is full",
             u64::from(shard.homes.iter().any(|home| home.is_full.get())),
         ),
     ]);

@@ -1,9 +1,9 @@
-//! Compaction: one log of this core after the other, the one with the largest dirty share first.
+//! The log cleaner. Each core compacts its logs one at a time, the one with the highest dirty ratio first.
 //!
-//! `log.cleaner.*` say how much memory, how many bytes a second and how long a rest; they are shared out among the
-//! cores. They may change at any time: a rest ends then, and a compaction that is under way goes on at the new pace,
-//! with the memory that it began with. A log that nobody has opened is judged by what the catalogue says of it. The rules are
-//! `storage::compaction`'s.
+//! The `log.cleaner.*` settings give the memory, the I/O rate and the backoff; memory and rate are divided
+//! among the cores. They can change at any time: a backoff then ends, and a compaction in progress continues
+//! at the new rate with the memory that it started with. A log that is not open is evaluated from its
+//! catalogue entry. The compaction rules are in `storage::compaction`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -35,21 +35,21 @@ mod checkpoints;
 
 use checkpoints::Checkpoints;
 
-/// Logs judged before others get their turn.
+/// How many logs are evaluated before yielding to other tasks.
 const LOGS_AT_ONCE: usize = 16;
 
 /// A partition, and the generation of its log in which compaction failed.
 type FailedLog = (Weak<Partition>, Option<u64>);
 
-/// What a core knows of its own compactions.
+/// One core's log cleaner state.
 pub(crate) struct Cleaning {
-    /// What holds now.
+    /// The current settings.
     settings: Cell<LogCleaner>,
-    /// The one who compacts, where he rests or goes slowly.
+    /// Wakes the cleaner task while it backs off or is throttled.
     resting: RefCell<Option<Promise<()>>>,
-    /// Logs that could not be compacted. Not tried again before the next start, or a truncation.
+    /// Uncleanable logs. They are not retried until the next startup or a truncation.
     failed: RefCell<BTreeMap<PartitionId, FailedLog>>,
-    /// Of the dirtiest log, as of the last look.
+    /// The highest dirty ratio of any log at the last check.
     dirty_ratio_max: Cell<f64>,
     checkpoints: Checkpoints,
 }
@@ -65,14 +65,14 @@ impl Cleaning {
         }
     }
 
-    /// From now on these hold.
+    /// Applies new settings.
     pub(super) fn follow(&self, settings: LogCleaner) {
         if self.settings.replace(settings) != settings {
             self.stir();
         }
     }
 
-    /// Ends a rest.
+    /// Wakes the cleaner task if it is sleeping.
     pub(super) fn stir(&self) {
         let resting = self.resting.borrow_mut().take();
         if let Some(resting) = resting {
@@ -80,7 +80,7 @@ impl Cleaning {
         }
     }
 
-    /// Waits that long, or until there is something to look at. One at a time.
+    /// Sleeps for `duration` or until [`Self::wake`] is called. Only one task may sleep at a time.
     async fn rest(&self, duration: Duration) {
         let (promise, promised) = promise();
         *self.resting.borrow_mut() = Some(promise);
@@ -97,12 +97,12 @@ impl Cleaning {
         let percent = (self.dirty_ratio_max.get() * 100.0) as u64;
         [
             Value::gauge("cleaner_failed_logs", "Logs that could not be compacted", failed),
-            Value::gauge("cleaner_dirty_percent_max", "Dirty share of the dirtiest compacted log", percent),
+            Value::gauge("cleaner_dirty_percent_max", "Dirty ratio of the dirtiest compacted log, in percent", percent),
         ]
     }
 }
 
-/// A log to compact, and how much there is to do.
+/// A log with uncompacted records, and its cleanable range.
 struct Dirty {
     id: PartitionId,
     cleanable: Cleanable,
@@ -129,7 +129,7 @@ async fn clean_for_ever(shard: Rc<Shard>) {
     }
 }
 
-/// The log with the largest dirty share of those that are worth it.
+/// Returns the log with the highest dirty ratio among those that are due for compaction.
 async fn dirtiest(shard: &Rc<Shard>) -> Option<Dirty> {
     let (mut dirtiest, mut ratio_max) = (None::<Dirty>, 0.0_f64);
     let is_same_log = |(partition, generation): &FailedLog| {
@@ -160,7 +160,8 @@ async fn dirtiest(shard: &Rc<Shard>) -> Option<Dirty> {
     dirtiest
 }
 
-/// Which of the next few logs have something to compact, and the last folder that was looked at.
+/// Evaluates the next few logs after the given directory name. Returns those with something to compact, and
+/// the last name checked.
 fn candidates_after(shard: &Shard, home: &Home, folder: Option<&str>) -> (Vec<Dirty>, Option<String>) {
     let known = home.known.borrow();
     let from = folder.map_or(Bound::Unbounded, Bound::Excluded);
@@ -184,7 +185,7 @@ fn candidate(shard: &Shard, home: &Home, folder: &str, entry: &Entry) -> Option<
     }
     let facts = match partition.and_then(|partition| Some((partition.log()?, partition))) {
         Some((log, partition)) => facts_of(&partition, &log),
-        // Their fetches open it.
+        // Skip a replicated log that is not open yet; replica fetches will open it.
         None if shard.registered(id)?.replicas.len() > 1 => return None,
         None => entry.compaction_facts(),
     };
@@ -198,12 +199,12 @@ fn candidate(shard: &Shard, home: &Home, folder: &str, entry: &Entry) -> Option<
 fn facts_of(partition: &Partition, log: &Log) -> Facts {
     let stable_offset = log.last_stable_offset(partition.high_watermark(log));
     let mut facts = log.compaction_facts();
-    // What other replicas lack may be cut off yet, and must not have taken the place of anything.
+    // Records that other replicas lack may still be truncated, so they must not supersede older records.
     facts.stable_offset = facts.stable_offset.min(stable_offset);
     facts
 }
 
-/// Whether some record has waited for `max.compaction.lag.ms`.
+/// Whether an uncompacted record is older than `max.compaction.lag.ms`.
 async fn is_overdue(shard: &Rc<Shard>, dirty: &Dirty) -> bool {
     let Some(settings) = shard.topic_settings(dirty.id.topic) else { return false };
     let lag_max_ms = settings.config.max_compaction_lag_ms;
@@ -216,7 +217,7 @@ async fn is_overdue(shard: &Rc<Shard>, dirty: &Dirty) -> bool {
     first.is_ok_and(|first| first.is_some_and(|first| first < host().wall_ms().saturating_sub(lag_max_ms)))
 }
 
-/// True if it got on: there may be more to do.
+/// Compacts one log. Returns true if it made progress, in which case there may be more to do.
 async fn clean(shard: &Rc<Shard>, id: PartitionId) -> bool {
     let Ok(partition) = shard.partition(id) else { return false };
     let log = match partition.opened().await {
@@ -224,21 +225,23 @@ async fn clean(shard: &Rc<Shard>, id: PartitionId) -> bool {
         Err(error) => return give_up(shard, id, &partition, &error),
     };
     let metadata_ms = metadata_as_of_ms(shard).await;
-    // Order: judged again with no wait before compaction begins, for the log may have been truncated.
+    // Order: evaluate the log again with no await before compaction starts, because it may have been
+    // truncated.
     let Some(generation) = partition.generation() else { return false };
     let settings = partition.settings.borrow().clone();
     let (checkpoint, min_lag_ms) = (partition.cleaner_checkpoint(), settings.config.min_compaction_lag_ms);
     let cleanable = Cleanable::of(&facts_of(&partition, &log), checkpoint, min_lag_ms, host().wall_ms());
     let began_ns = host().now_ns();
-    // A replica that misses a tombstone keeps the deleted key for ever, and one that misses a marker keeps
-    // the transaction open. The ISR has both, so they stay while a replica is outside it, or may be.
+    // A replica that misses a tombstone keeps the deleted key forever, and one that misses a transaction
+    // marker keeps the transaction open. The ISR has both, so they are retained while any replica is, or may
+    // be, outside the ISR.
     let lacks_replica = |it: Registered| it.replicas.iter().any(|id| !it.isr.contains(id));
     let is_held = shard.config.membership.is_some() && shard.registered(id).is_none_or(lacks_replica);
     let expired_ms = if is_held { i64::MIN } else { metadata_ms };
     let compacted = clean_log(shard, &log, &settings, cleanable, expired_ms).await;
     partition.upkeep(&log);
     match compacted {
-        // Its offsets are those of records that are gone.
+        // The log was truncated meanwhile, so the result's offsets refer to records that are gone.
         _ if partition.generation() != Some(generation) => false,
         Ok(done) => {
             let took_ms = (host().now_ns() - began_ns) / 1_000_000;
@@ -262,14 +265,15 @@ async fn metadata_as_of_ms(shard: &Rc<Shard>) -> i64 {
     host().wall_ms() - (host().now_ns().saturating_sub(as_of_ns) / 1_000_000) as i64
 }
 
-/// True if the log is set aside, so that others get their turn.
+/// Handles a failed compaction. Returns true if the log was marked uncleanable, so that the cleaner moves on
+/// to other logs.
 fn give_up(shard: &Shard, id: PartitionId, partition: &Rc<Partition>, error: &Error) -> bool {
-    // The log is closed or deleted under it, or there is no room: nothing is wrong with the log.
+    // The log was closed or deleted meanwhile, or the disk is full; the log itself is fine.
     if shard.is_closing() || shard.partition(id).is_err() || error.passes() {
         return false;
     }
     let topic = &*partition.topic;
-    tracing::error!(topic, partition = partition.index, %error, "log cannot be compacted; not tried again before the next start");
+    tracing::error!(topic, partition = partition.index, %error, "log cannot be compacted; it is not retried until the next start");
     shard.cleaning.failed.borrow_mut().insert(id, (Rc::downgrade(partition), partition.generation()));
     partition.repair_if_damaged(error);
     true
@@ -294,7 +298,7 @@ async fn clean_log(
     log.compact_expiring(expired_ms.min(task.now_ms), task, means(shard)).await
 }
 
-/// Computes on a helper thread of low priority, and moves at most so many bytes a second.
+/// Returns the compaction's hooks: it computes on a low-priority helper thread and its I/O is throttled.
 fn means(shard: &Rc<Shard>) -> Means {
     let (shard, pace) = (shard.clone(), Rc::new(Cell::new(Pace::new(host().now_ns()))));
     Means {
@@ -303,7 +307,7 @@ fn means(shard: &Rc<Shard>) -> Means {
     }
 }
 
-/// Others get their turn; and it takes as long as so many bytes have to.
+/// Yields to other tasks, then sleeps as long as `bytes` take at the cleaner's I/O rate.
 async fn keep_pace(shard: Rc<Shard>, pace: Rc<Cell<Pace>>, bytes: u64) {
     host().breathe().await;
     let bytes_per_second = || shard.cleaning.settings.get().io_max_bytes_per_second / shard.cores as f64;
@@ -313,7 +317,7 @@ async fn keep_pace(shard: Rc<Shard>, pace: Rc<Cell<Pace>>, bytes: u64) {
     while let Some(ahead) = owed.ahead(host().now_ns()) {
         shard.cleaning.rest(ahead).await;
         if shard.is_closing() || bytes_per_second() != rate {
-            // What was moved at another pace is forgiven.
+            // Forget the bytes that were counted at the old rate.
             owed = Pace::new(host().now_ns());
         }
     }
@@ -321,13 +325,13 @@ async fn keep_pace(shard: Rc<Shard>, pace: Rc<Cell<Pace>>, bytes: u64) {
     pace.set(owed);
 }
 
-/// How a limit of bytes a second is kept: when all that was moved is paid for.
+/// Enforces a rate in bytes per second by tracking the time at which all bytes so far are paid for.
 #[derive(Clone, Copy, Debug)]
 struct Pace {
     paid_ns: f64,
 }
 
-/// What is owed for less is not worth a timer.
+/// A shorter delay is not worth a timer.
 const OWED_NS_MIN: f64 = 1e6;
 
 impl Pace {
@@ -339,13 +343,13 @@ impl Pace {
         self.paid_ns += bytes as f64 / bytes_per_second * 1e9;
     }
 
-    /// How much longer it has to take.
+    /// Returns how much longer to wait to stay within the rate.
     fn ahead(&self, now_ns: u64) -> Option<Duration> {
         let ahead_ns = self.paid_ns - now_ns as f64;
         (ahead_ns >= OWED_NS_MIN).then(|| Duration::from_nanos(ahead_ns as u64))
     }
 
-    /// Time in which nothing was moved is not saved up.
+    /// Discards credit, so that idle time does not allow a later burst.
     fn settle(&mut self, now_ns: u64) {
         self.paid_ns = self.paid_ns.max(now_ns as f64);
     }
@@ -381,10 +385,10 @@ mod tests {
         let mut pace = Pace::new(5 * SECOND_NS);
         pace.moved(500, 1000.0);
         assert_eq!(pace.ahead(5 * SECOND_NS), Some(Duration::from_millis(500)));
-        // The time that passes meanwhile counts.
+        // Elapsed time counts towards the delay.
         assert_eq!(pace.ahead(5 * SECOND_NS + SECOND_NS / 4), Some(Duration::from_millis(250)));
         assert_eq!(pace.ahead(6 * SECOND_NS), None);
-        // Not in which nothing was moved.
+        // Idle time does not count.
         pace.settle(9 * SECOND_NS);
         pace.moved(1000, 1000.0);
         assert_eq!(pace.ahead(9 * SECOND_NS), Some(Duration::from_secs(1)));
@@ -401,7 +405,7 @@ mod tests {
         let mut pace = Pace::new(0);
         pace.moved(u64::MAX, f64::INFINITY);
         assert_eq!(pace.ahead(0), None);
-        // The slowest there is: hundreds of years fit.
+        // Even at the lowest rate, a delay of hundreds of years does not overflow.
         pace.moved(u64::MAX, 1.0);
         assert!(pace.ahead(0).is_some_and(|ahead| ahead > Duration::from_secs(1 << 32)));
     }

@@ -1,5 +1,6 @@
-//! The commit logs of this core, and what those of earlier runs hold: read before any log is opened, given to each log when it
-//! is, and removed when all of them have it in files of their own.
+//! Creates this core's commit logs and replays those of earlier runs. Leftover commit logs are read before
+//! any log is opened, each log replays its frames when it opens, and the files are removed once all frames
+//! are in the logs' own segments.
 
 use std::future::ready;
 use std::rc::Rc;
@@ -20,11 +21,12 @@ use crate::partition::home::Home;
 
 pub(crate) mod files;
 
-/// Logs that a core replays at a time. One that a client requests is opened at once, beside them.
+/// How many logs a core replays concurrently. A log that a client requests is opened at once, in addition.
 const REPLAYS_AT_ONCE: usize = 32;
 
 impl Shard {
-    /// Core 0, before any log is opened: every core has the frames of its partitions, and a commit log of its own.
+    /// Core 0 only, before any log is opened: gives every core the leftover frames of its partitions and a
+    /// commit log of its own.
     pub(crate) async fn load_commit_logs(self: &Rc<Self>) -> Result<(), Error> {
         let mut all = Vec::new();
         for home in &self.homes {
@@ -57,7 +59,7 @@ impl Shard {
         Ok(())
     }
 
-    /// This core's share of the files.
+    /// Reads this core's share of the leftover files.
     async fn read_left(&self, all: &[Files]) -> Result<Vec<PartitionFrames>, Error> {
         let files = all.iter().enumerate().flat_map(|(dir, it)| it.names.iter().map(move |file| (dir, file)));
         let mine = files.skip(self.core).step_by(self.cores);
@@ -73,8 +75,8 @@ impl Shard {
         // The log may have been moved to another directory since.
         let home = |it: &PartitionFrames| self.home(it.id).unwrap_or_else(|| self.homes[it.dir].clone());
         let mut found: Vec<_> = found.into_iter().map(|it| (home(&it), it)).collect();
-        // Order: as they were written. A log that moved while the broker ran had all of what it left behind in
-        // its files.
+        // Order: sort the frames in the order written. A log that moved while the broker ran already had in
+        // its segments all the frames that it left in the old directory.
         found.sort_by_key(|(home, it)| (Rc::ptr_eq(home, &self.homes[it.dir]), it.number));
         for (home, PartitionFrames { id, frames, .. }) in found {
             home.left.borrow_mut().entry((id.topic, id.index)).or_default().extend(frames);
@@ -91,7 +93,7 @@ impl Shard {
         }
     }
 
-    /// Core 0, once clients are served: [`Self::replay_left`] in the background.
+    /// Core 0 only, once clients are served: runs [`Self::replay_leftover_commit_logs`] in the background.
     pub(crate) fn settle_left(self: &Rc<Self>) {
         let shard = self.clone();
         let settling = async move {
@@ -99,7 +101,8 @@ impl Shard {
             let asking = shard.on_every_core(|shard| {
                 Box::pin(ready(shard.homes.iter().any(|home| home.commit_log.borrow().is_some())))
             });
-            // Otherwise a core may be about to create its commit log, and relies on the marker that it found.
+            // If commit logs are enabled, a core may be about to create one and relies on the existing
+            // marker.
             if !asking.await.contains(&true) {
                 shard.remove_commit_log_markers().await;
             }
@@ -107,8 +110,8 @@ impl Shard {
         host().spawn(Class::Append, Box::pin(settling));
     }
 
-    /// Core 0: opens all logs of which earlier commit logs hold something, then removes those files. If that
-    /// fails they stay, and the stop, `millstream recover` or the next start tries again.
+    /// Core 0 only: opens every log that has frames in leftover commit logs, then removes those files. On
+    /// failure they stay, and the shutdown, `millstream recover` or the next startup tries again.
     pub(crate) async fn replay_left(self: &Rc<Self>) {
         let all = self.left_commit_logs.borrow().clone();
         if all.iter().all(|files| files.names.is_empty()) {
@@ -125,13 +128,14 @@ impl Shard {
         for (home, files) in self.homes.iter().zip(&all) {
             if let Err(error) = files.remove(&*home.disk).await {
                 let directory = home.place.path.display();
-                return tracing::warn!(%directory, %error, "commit logs of earlier runs cannot be removed");
+                return tracing::warn!(%directory, %error, "failed to remove the commit logs of earlier runs");
             }
         }
         self.left_commit_logs.take();
     }
 
-    /// Returns how many logs of this core still lack their frames.
+    /// Opens this core's logs that have leftover frames. Returns how many of them could not replay their
+    /// frames.
     async fn open_left(self: &Rc<Self>) -> usize {
         let mut left: Vec<(&Rc<Home>, (Uuid, i32))> = Vec::new();
         for home in &self.homes {
@@ -140,11 +144,11 @@ impl Shard {
         let opening =
             stream::iter(left).for_each_concurrent(REPLAYS_AT_ONCE, async |(home, (topic, index))| {
                 match self.partition(PartitionId { topic, index }) {
-                    // If it cannot be opened, that was said.
+                    // A failure to open has already been logged.
                     Ok(partition) => _ = partition.opened().await,
-                    // Its directory is missing, and may come back.
+                    // The partition's log directory is missing, and may come back.
                     Err(ErrorCode::KAFKA_STORAGE_ERROR) => {}
-                    // Of a topic that was deleted nothing is wanted.
+                    // The topic was deleted, so drop its frames.
                     Err(_) => _ = home.left.borrow_mut().remove(&(topic, index)),
                 }
             });
@@ -152,8 +156,8 @@ impl Shard {
         self.homes.iter().map(|home| home.left.borrow().len()).sum()
     }
 
-    /// Core 0, when no core will create a commit log any more: lets Apache Kafka start on each directory that
-    /// has none.
+    /// Core 0 only, once no core will create another commit log: removes the marker that keeps Apache Kafka
+    /// out from each log directory without a commit log.
     pub(crate) async fn remove_commit_log_markers(&self) {
         for home in &self.homes {
             if let Err(error) = remove_marker(&*home.disk).await {
@@ -166,7 +170,8 @@ impl Shard {
         }
     }
 
-    /// When this core's logs are closed: what they did not get into files of their own stays where the next start finds it.
+    /// Removes this core's commit logs after its logs are closed. A commit log with records that did not
+    /// reach their segments stays for the next startup.
     pub(crate) async fn close_commit_logs(&self) {
         for home in &self.homes {
             let Some(commit_log) = home.commit_log.take() else { continue };
@@ -175,7 +180,7 @@ impl Shard {
                 Ok(false) => {
                     tracing::error!("a log could not be closed; the commit log stays for the next start")
                 }
-                Err(error) => tracing::warn!(%error, "commit log cannot be removed"),
+                Err(error) => tracing::warn!(%error, "failed to remove the commit log"),
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Settings that change while the broker runs: asked of the controller, and followed by what this core owns.
+//! Dynamic configuration: sends config changes to the controller, and applies committed changes on this core.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -16,7 +16,7 @@ use crate::loggers;
 
 mod broker_changes;
 
-/// What became of one resource.
+/// The result of altering one resource's configs.
 pub(crate) struct Altered {
     pub(crate) resource_type: i8,
     pub(crate) resource_name: String,
@@ -24,13 +24,13 @@ pub(crate) struct Altered {
     pub(crate) message: Option<String>,
 }
 
-/// Whose settings some records changed, and whether quotas.
+/// Which configs and quotas a set of metadata records changed.
 #[derive(Default)]
 pub(super) struct Changed {
     topics: BTreeSet<String>,
-    /// A broker's, which are defaults of every topic's, too.
+    /// Broker configs changed; they are also the defaults of topic configs.
     brokers: bool,
-    /// Of those, the ones that were set: the resource's name and the setting's.
+    /// The changed broker configs, as resource name and config name.
     set_for_brokers: BTreeSet<(String, String)>,
     client_metrics: bool,
     quotas: bool,
@@ -53,7 +53,8 @@ impl Changed {
 }
 
 impl Shard {
-    /// Has those settings changed that the caller may change. The outcomes come when every core has followed, the refusals last.
+    /// Alters the configs that the caller is authorized to alter. Resolves when every core has applied the
+    /// changes; rejected resources come last in the result.
     pub(crate) fn alter_configs(
         self: &Rc<Self>,
         caller: &Caller,
@@ -106,16 +107,16 @@ impl Shard {
         Box::pin(async move {
             let outcomes = match deciding.await {
                 Ok(Reply::AlterConfigs(outcomes)) => outcomes,
-                Ok(other) => unreachable!("settings were to be changed, the answer is {other:?}"),
+                Ok(other) => unreachable!("unexpected reply to AlterConfigs: {other:?}"),
                 Err(error) => {
-                    tracing::error!(%error, "settings cannot be changed");
+                    tracing::error!(%error, "failed to alter configs");
                     let altered = asked.into_iter().map(|asked| {
                         Altered::of(asked, ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string()))
                     });
                     return altered.collect();
                 }
             };
-            // The controller has only looked whether these make sense together.
+            // For loggers, the controller has only validated the request; the levels are changed here.
             let outcomes = outcomes.into_iter().zip(levels).map(|(outcome, levels)| match levels {
                 Some(levels) => outcome.and_then(|()| loggers::alter(&levels, validate_only)),
                 None => outcome,
@@ -128,7 +129,8 @@ impl Shard {
         })
     }
 
-    /// Kafka: its controllers take whatever is said of a broker and know no loggers, so a member judges these first.
+    /// Validates the changes and forwards them to the controller. Kafka: its controllers accept any broker
+    /// config and do not handle loggers, so the broker checks those first.
     fn ask_controller_for_configs(
         self: &Rc<Self>,
         caller: &Caller,
@@ -151,7 +153,7 @@ impl Shard {
         })
     }
 
-    /// This core acts on what holds now. What groups go by they find in the image.
+    /// Applies changed configs on this core. Group coordinators read their configs from the image.
     pub(super) fn follow(&self, changed: &Changed) {
         if changed.quotas {
             self.follow_quotas();
@@ -195,12 +197,13 @@ impl Shard {
         for home in &self.homes {
             home.producer_expiry_ms.set(live.producer_id_expiration_ms);
         }
-        // Core 0 counts the connections of all; nobody waits elsewhere.
+        // Connection limits may have risen. Only core 0 has waiting connections.
         self.admit_waiting();
     }
 }
 
-/// Takes out what the caller may not change. What comes twice is refused by the controller.
+/// Removes the resources that the caller may not alter, and returns their results. Duplicates stay for the
+/// controller to reject.
 fn forbidden(rights: Rights<'_>, command: &mut AlterConfigs) -> Vec<Altered> {
     let mut counts: BTreeMap<(i8, String), usize> = BTreeMap::new();
     command.resources.iter().for_each(|it| *counts.entry((it.kind, it.name.clone())).or_default() += 1);

@@ -1,4 +1,4 @@
-//! The connections a core serves.
+//! The client connections that a core serves.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -27,19 +27,19 @@ pub(crate) mod response;
 /// One client's connection.
 pub(crate) struct Connection {
     pub(crate) conn: Rc<dyn Conn>,
-    /// The same, if it is encrypted.
+    /// The same connection as a TLS stream, if it is encrypted.
     pub(crate) tls: Option<Rc<Tls>>,
     pub(crate) caller: Caller,
-    /// When this core began to serve it.
+    /// When this core started serving the connection.
     pub(crate) opened_ns: u64,
-    /// When bytes last went either way.
+    /// When bytes were last sent or received.
     pub(crate) active_ns: Cell<u64>,
-    /// Requests read whose answers are not written yet.
+    /// The number of requests that were read and whose responses are not written yet.
     pub(crate) under_way: Cell<usize>,
 }
 
 impl Connection {
-    /// Lets another core go on with it, and with its keys if it is encrypted.
+    /// Detaches the socket and its TLS session, if any, so that another core can take over the connection.
     pub(crate) fn release(&self) -> io::Result<(Socket, Option<Session>)> {
         match &self.tls {
             Some(tls) => tls.depart().map(|(socket, session)| (socket, Some(session))),
@@ -48,56 +48,57 @@ impl Connection {
     }
 }
 
-/// Who asks, and through which listener.
+/// The client behind a request: its address, listener, identity and per-connection state.
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub(crate) peer: SocketAddr,
-    /// The listener it came by; brokers are told with their address on the same one.
+    /// The listener that the client connected to. Responses give brokers' addresses on the same listener.
     pub(crate) listener: Arc<str>,
-    /// Of its last fetch.
+    /// What the connection keeps from its last fetch.
     pub(crate) left_waiting: Rc<LeftWaiting>,
-    /// Its requests that change committed offsets and have no response yet.
+    /// The number of this connection's requests in flight that change committed offsets.
     pub(crate) offset_writes: Rc<Cell<usize>>,
     pub(crate) introduction: Rc<RefCell<Introduction>>,
     pub(crate) identity: Rc<RefCell<Identity>>,
     pub(crate) account: Rc<Account>,
     pub(crate) setbacks: Rc<RefCell<Setbacks>>,
-    /// Times out its produce and fetch requests, which are awaited one at a time.
+    /// Times out this connection's Produce and Fetch requests, which are awaited one at a time.
     pub(crate) timer: Rc<Timer>,
 }
 
-/// Who a client has shown to be. It goes along when another core goes on with the connection.
+/// A client's authenticated identity. It moves with the connection to another core.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
     pub(crate) principal: Arc<Principal>,
-    /// By a delegation token, with which no other can be had.
+    /// The client authenticated with a delegation token, and so may not request further tokens.
     pub(crate) by_token: bool,
     pub(crate) login: Login,
 }
 
 impl Identity {
-    /// Who does not say.
+    /// The identity of a client that has not authenticated.
     pub(crate) fn anonymous() -> Self {
         Self { principal: Arc::new(Principal::anonymous()), by_token: false, login: Login::NotAsked }
     }
 }
 
-/// What a client has said of itself. It goes along when another core goes on with the connection.
+/// What a client has reported about itself. It moves with the connection to another core.
 #[derive(Debug, Default)]
 pub(crate) struct Introduction {
-    /// Name and version, with a space between them.
+    /// The client software's name and version, separated by a space.
     pub(crate) software: Option<Box<str>>,
-    /// Under which it pushes its metrics.
+    /// The client instance id under which it pushes its metrics.
     pub(crate) instance_id: Uuid,
 }
 
 impl Caller {
-    /// Whose rights and quotas count.
+    /// The principal to which ACLs and quotas apply.
     pub(crate) fn principal(&self) -> Arc<Principal> {
         self.identity.borrow().principal.clone()
     }
 
-    /// As subscriptions to clients' metrics tell it from others. From now on it has this instance id.
+    /// Returns the attributes that client metrics subscriptions match on, and stores `instance_id` for the
+    /// connection.
     pub(super) fn client(&self, client_id: &[u8], instance_id: Uuid) -> Client {
         let mut introduction = self.introduction.borrow_mut();
         introduction.instance_id = instance_id;
@@ -114,20 +115,20 @@ impl Caller {
     }
 }
 
-/// Kafka: name and version of those who do not say.
+/// Kafka: the software name and version of a client that reports none.
 const UNKNOWN_SOFTWARE: (&str, &str) = ("unknown", "unknown");
 
-/// Those of this core.
+/// The open connections of this core.
 #[derive(Default)]
 pub(crate) struct Connections {
     next: Cell<u64>,
     open: RefCell<BTreeMap<u64, Rc<Connection>>>,
-    /// Refused ones that are not told yet.
+    /// The number of throttled connections that are held open before being closed.
     kept_out: Rc<Cell<usize>>,
     pub(crate) handshake_log: HandshakeLog,
 }
 
-/// They cost descriptors, so beyond these they are closed at once.
+/// Throttled connections use file descriptors, so any beyond this number are closed at once.
 const KEPT_OUT_MAX: usize = 100;
 
 impl Connections {
@@ -138,7 +139,7 @@ impl Connections {
         number
     }
 
-    /// Leaves a refused connection alone for a time, and closes it then.
+    /// Holds a refused connection open for `time_ms` without serving it, then closes it.
     pub(crate) fn keep_out(&self, socket: Socket, time_ms: i64) {
         let kept_out = self.kept_out.clone();
         if kept_out.get() >= KEPT_OUT_MAX {
@@ -161,14 +162,15 @@ impl Connections {
         self.open.borrow().len()
     }
 
-    /// Closes those on which nothing moved since `before_ns`.
+    /// Closes the connections that have been idle since `before_ns`.
     pub(crate) fn close_idle(&self, before_ns: u64) -> usize {
         let open = self.open.borrow();
         let idle = open.values().filter(|connection| connection.active_ns.get() < before_ns);
         idle.map(|connection| connection.conn.close()).count()
     }
 
-    /// Closes those that have owed a login since before `before_ns`, however much they say.
+    /// Closes the connections whose authentication has been pending since before `before_ns`, even if they
+    /// are active.
     pub(crate) fn close_unknown(&self, before_ns: u64) {
         for connection in self.open.borrow().values() {
             let since_ns = connection.caller.identity.borrow().login.owed_since_ns(connection.opened_ns);
@@ -178,7 +180,7 @@ impl Connections {
         }
     }
 
-    /// Closes those that are open among these.
+    /// Closes the given connections, if they are still open.
     pub(crate) fn close(&self, numbers: &[u64]) {
         let open = self.open.borrow();
         numbers.iter().filter_map(|number| open.get(number)).for_each(|connection| connection.conn.close());
@@ -189,7 +191,7 @@ impl Connections {
         self.open.borrow().values().for_each(|connection| connection.caller.left_waiting.forget_old(now_ns));
     }
 
-    /// Some request is not answered yet.
+    /// Whether any request is in flight.
     pub(crate) fn are_busy(&self) -> bool {
         self.open.borrow().values().any(|connection| connection.under_way.get() > 0)
     }

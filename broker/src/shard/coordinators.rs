@@ -1,4 +1,5 @@
-//! Coordinators and the cores they live on: what one knows is in a partition of an internal topic, and it lives where that does.
+//! Routes requests to group and transaction coordinators. A coordinator's state is stored in one partition of
+//! an internal topic, and it runs on the core that owns that partition.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -19,28 +20,29 @@ use crate::config::Config;
 use crate::coordinator::{Answered, Coordinator, Question};
 use crate::log_limit::LogLimit;
 
-/// A machine that clients find by a name: of a group, or a transactional id.
+/// A state machine that clients look up by a key: a group id or a transactional id.
 pub(crate) trait Coordinated: Machine<Reply: Send + 'static> + 'static {
-    /// The topic whose partitions keep what it knows, as it is created.
+    /// The internal topic that stores the state, with the settings to create it with.
     fn topic(config: &Config) -> &CreatableTopic;
 
-    /// Those of a core.
+    /// This core's coordinators of this kind.
     fn of(shard: &Shard) -> &Coordinators<Self>;
 
-    /// How long an answer may wait for other brokers' copies. None: until they have it, or another broker leads.
+    /// How long a response may wait for replication. With `None` it waits until the write is replicated or
+    /// leadership is lost.
     fn patience(_config: &Config) -> Option<Duration> {
         None
     }
 
-    /// One was made: what it needs beside it begins.
+    /// Called when a coordinator is created, to start its background tasks.
     fn begun(_shard: &Rc<Shard>, _id: PartitionId, _coordinator: &Rc<Coordinator<Self>>) {}
 }
 
-/// Coordinators of one kind on one core, each made when it is first asked for.
+/// The coordinators of one kind on one core, each created on first use.
 pub(crate) struct Coordinators<M: Machine> {
     settings: Arc<M::Settings>,
     running: RefCell<BTreeMap<PartitionId, Rc<Coordinator<M>>>>,
-    /// For warnings about what these coordinators do not serve.
+    /// Limits warnings about requests or state that these coordinators do not serve.
     pub(super) unserved_log: LogLimit,
 }
 
@@ -49,7 +51,7 @@ impl<M: Machine + 'static> Coordinators<M> {
         Self { settings: Arc::new(settings), running: RefCell::default(), unserved_log: LogLimit::default() }
     }
 
-    /// One that has been asked for.
+    /// Returns the coordinator of a partition if it has been created.
     pub(crate) fn get(&self, id: PartitionId) -> Option<Rc<Coordinator<M>>> {
         self.running.borrow().get(&id).cloned()
     }
@@ -58,12 +60,12 @@ impl<M: Machine + 'static> Coordinators<M> {
         self.running.borrow().values().cloned().collect()
     }
 
-    /// Whoever waits is sent away.
+    /// Closes all coordinators, which fails their waiting requests.
     pub(crate) fn close_all(&self) {
         self.all().iter().for_each(|coordinator| coordinator.close());
     }
 
-    /// As `close_all`, of those that `is_lost` says; they may be made anew.
+    /// Closes and removes the coordinators for which `is_lost` returns true. They can be created again later.
     pub(crate) fn forget(&self, is_lost: impl Fn(PartitionId) -> bool) {
         let lost: Vec<_> = {
             let mut running = self.running.borrow_mut();
@@ -74,10 +76,10 @@ impl<M: Machine + 'static> Coordinators<M> {
     }
 }
 
-/// How soon a coordinator that reads its log is asked again to rest.
+/// How soon to retry pausing a coordinator that is still loading.
 const PATIENCE: Duration = Duration::from_millis(10);
 
-/// Waits until a coordinator rests, so that its log can move.
+/// Waits until a coordinator is paused, so that its log can move.
 pub(super) async fn rest<M: Machine + 'static>(coordinator: Option<&Rc<Coordinator<M>>>) {
     while coordinator.is_some_and(|coordinator| !coordinator.rest()) {
         host().sleep(PATIENCE).await;
@@ -85,7 +87,7 @@ pub(super) async fn rest<M: Machine + 'static>(coordinator: Option<&Rc<Coordinat
 }
 
 impl Shard {
-    /// The partition that keeps what a name stands for, if the topic is there.
+    /// Returns the internal topic's partition for a group id or transactional id, if the topic exists.
     pub(crate) fn partition_of<M: Coordinated>(&self, name: &str) -> Option<PartitionId> {
         let image = self.image.borrow();
         let topic = image.topics.by_name(&M::topic(&self.config).name)?;
@@ -93,7 +95,8 @@ impl Shard {
         Some(PartitionId { topic: topic.id, index: partition_of_coordinator(name, count) })
     }
 
-    /// Asks a coordinator something, on its core. Questions of one core are decided in the order asked.
+    /// Submits a request to the coordinator for `name`, on its core. Requests from one core are decided in
+    /// submission order.
     pub(crate) fn ask<M: Coordinated>(
         self: &Rc<Self>,
         name: &str,
@@ -108,7 +111,7 @@ impl Shard {
         })
     }
 
-    /// Asks all coordinators of all cores the same.
+    /// Submits the same request to all coordinators on all cores.
     pub(crate) fn ask_all<M: Coordinated>(
         self: &Rc<Self>,
         question: impl Fn() -> Question<M> + Clone + Send + 'static,
@@ -131,12 +134,12 @@ impl Shard {
         })
     }
 
-    /// Creates the topic that keeps what they know, as Kafka does when somebody first asks for a coordinator.
+    /// Creates the coordinators' internal topic, as Kafka does on the first FindCoordinator request.
     pub(crate) fn create_topic_of<M: Coordinated>(self: &Rc<Self>) -> LocalFuture<'static, ()> {
         self.create_internal(M::topic(&self.config))
     }
 
-    /// A coordinator of this core, made when first asked for.
+    /// Returns a coordinator of this core, creating it on first use.
     pub(crate) fn coordinator<M: Coordinated>(
         self: &Rc<Self>,
         id: PartitionId,
@@ -156,7 +159,8 @@ impl Shard {
         Some(coordinator)
     }
 
-    /// All of this core, in the order of their partitions. Made before somebody asks: what is in them expires.
+    /// Returns all coordinators of this core in partition order. Creates missing ones, because their state
+    /// must expire even without requests.
     pub(crate) fn own_coordinators<M: Coordinated>(self: &Rc<Self>) -> Vec<Rc<Coordinator<M>>> {
         let ids: Vec<PartitionId> = {
             let image = self.image.borrow();

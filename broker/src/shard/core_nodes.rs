@@ -1,5 +1,5 @@
-//! Cores as clients may see them: each a node of the cluster, with an address of its own. Clients send each request to the node
-//! that leads, so it comes to the core of its partition, and nothing is handed from one core to another.
+//! Optionally advertises each core to clients as a node with its own address. Clients send each request to
+//! the partition's leader, so it arrives at the owning core and needs no hop.
 
 use cluster::metadata::{Endpoint, Image};
 
@@ -7,11 +7,11 @@ use super::connections::Caller;
 use super::{PartitionId, Shard};
 use crate::config::IDS_PER_BROKER;
 
-/// The cores of this broker.
+/// A view of this broker's cores as nodes.
 pub(crate) struct CoreNodes<'a>(&'a Shard);
 
 impl Shard {
-    /// None: the caller is told of brokers, as anywhere.
+    /// Returns `None` if the caller is to see ordinary brokers instead of cores.
     pub(crate) fn core_nodes(&self, caller: &Caller) -> Option<CoreNodes<'_>> {
         let mut own = self.config.listeners.iter().filter(|listener| listener.core.is_some());
         let is_told = self.config.core_nodes && own.any(|listener| listener.name == *caller.listener);
@@ -21,22 +21,22 @@ impl Shard {
 
 impl CoreNodes<'_> {
     pub(crate) fn id(&self, core: usize) -> i32 {
-        self.0.config.node_id * IDS_PER_BROKER + i32::try_from(core).expect("few cores")
+        self.0.config.node_id * IDS_PER_BROKER + i32::try_from(core).expect("the number of cores fits into an i32")
     }
 
-    /// Where a core is reached, if this broker is in office.
+    /// Returns a core's endpoint, if this broker is registered and unfenced.
     pub(crate) fn endpoint<'i>(&self, image: &'i Image, core: usize) -> Option<&'i Endpoint> {
         let listener = self.0.config.listeners.iter().find(|listener| listener.core == Some(core))?;
         let broker = image.brokers.get(&self.0.config.node_id).filter(|broker| !broker.is_fenced)?;
         broker.endpoint(&listener.name)
     }
 
-    /// All of them, with their ids.
+    /// Returns the node id and endpoint of every core.
     pub(crate) fn endpoints<'i>(&self, image: &'i Image) -> impl Iterator<Item = (i32, &'i Endpoint)> {
         (0..self.0.cores).filter_map(|core| Some((self.id(core), self.endpoint(image, core)?)))
     }
 
-    /// Puts the core of a partition in the place of this broker.
+    /// Replaces this broker's id in `nodes` with the node id of the core that owns the partition.
     pub(crate) fn replace<'n>(&self, id: PartitionId, nodes: impl IntoIterator<Item = &'n mut i32>) {
         let here = self.id(self.0.owner(id));
         nodes.into_iter().filter(|node| **node == self.0.config.node_id).for_each(|node| *node = here);

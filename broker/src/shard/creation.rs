@@ -1,5 +1,5 @@
-//! Topics that are created because somebody uses them, not because somebody said so. No client hears why one cannot be
-//! created, hence the log does.
+//! Automatic topic creation on first use. Clients do not learn why such a creation failed, so the reason is
+//! logged.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,39 +20,39 @@ use super::connections::Caller;
 use super::quotas::Mutator;
 use crate::config::Config;
 
-/// Clients ask again, so a request that could not be sent by then is dropped.
+/// Clients retry, so a request that could not be sent within this time is dropped.
 const TIMEOUT_MS: i32 = 5_000;
-/// Topics that clients may have in creation at once on one core.
+/// The maximum number of topics that clients may have in creation at once on one core.
 const PENDING_MAX: usize = 1024;
 
 /// One core's automatic topic creations.
 #[derive(Default)]
 pub(crate) struct AutoCreation {
-    /// The topics being created. Each semaphore has no permits, and is closed when its request has ended.
+    /// The topics being created. Each semaphore has no permits and is closed when its request completes.
     pending: RefCell<BTreeMap<String, Rc<Semaphore>>>,
     told: Told,
 }
 
-/// A client that uses topics which do not exist, and may create them.
+/// A client that uses nonexistent topics and is authorized to create them.
 pub(crate) struct Creator<'a> {
     pub(crate) caller: &'a Caller,
     pub(crate) client_id: &'a [u8],
-    /// Its quota on a single node. A cluster's controller applies its own.
+    /// The client's controller mutation quota on a single node. A remote controller applies its own.
     pub(crate) mutator: Option<Mutator>,
 }
 
 type Response = LocalFuture<'static, Result<CreateTopicsResponse, String>>;
 
-/// What was told of late: clients ask again many times a second.
+/// The topics whose failures were logged recently. Clients retry many times a second.
 #[derive(Default)]
 struct Told(RefCell<(u64, BTreeSet<String>)>);
 
-/// How long nothing is told twice, and how much at all.
+/// A topic is logged at most once in this period, and at most `LOGGED_TOPICS_MAX` topics are.
 const TOLD_FOR_NS: u64 = 60_000_000_000;
 const TOLD_MAX: usize = 100;
 
 impl Told {
-    /// Whether this is worth a line now.
+    /// Whether a failure for this topic should be logged now.
     fn is_news(&self, name: &str) -> bool {
         let (since_ns, names) = &mut *self.0.borrow_mut();
         if host().now_ns().saturating_sub(*since_ns) >= TOLD_FOR_NS {
@@ -63,8 +63,8 @@ impl Told {
     }
 }
 
-/// A topic as it is created on first use. Kafka: what the broker's own configuration sets counts, and the controller's
-/// defaults only for the rest. A single node is its own controller.
+/// Returns the settings of a topic created on first use. Kafka: values set in the broker's own configuration
+/// take precedence over the controller's defaults. A single node is its own controller.
 pub(crate) fn default_topic(config: &Config, name: String) -> CreatableTopic {
     let configured = |setting| {
         let given = config.values.given(setting).filter(|_| config.membership.is_some());
@@ -83,8 +83,8 @@ fn creation_request(topics: Vec<CreatableTopic>) -> CreateTopicsRequest {
 }
 
 impl Shard {
-    /// Begins to create those topics that are not being created already. Kafka: the controller gets the request in the
-    /// client's name, so the broker needs no right to create them.
+    /// Starts creating those topics that are not being created already. Kafka: the request is forwarded under
+    /// the client's principal, so the broker needs no permission to create them.
     pub(crate) fn create_for_client(self: &Rc<Self>, mut topics: Vec<CreatableTopic>, creator: Creator<'_>) {
         {
             let pending = self.auto_creation.pending.borrow();
@@ -105,8 +105,8 @@ impl Shard {
         self.track_creation(names, response);
     }
 
-    /// Creates an internal topic in the broker's own name. Ready when the controller has responded, or the request
-    /// has failed.
+    /// Creates an internal topic under the broker's own principal. Resolves when the controller has responded
+    /// or the request has failed.
     pub(super) fn create_internal(self: &Rc<Self>, topic: &CreatableTopic) -> LocalFuture<'static, ()> {
         let pending = self.auto_creation.pending.borrow().get(&topic.name).cloned();
         let ended = pending.unwrap_or_else(|| {
@@ -124,12 +124,12 @@ impl Shard {
         Box::pin(async move {
             match deciding.await.map_err(|error| error.to_string())? {
                 Reply::CreateTopics(response) => Ok(response),
-                other => unreachable!("topics were to be created, the answer is {other:?}"),
+                other => unreachable!("unexpected reply to CreateTopics: {other:?}"),
             }
         })
     }
 
-    /// The topics are pending until the response is there.
+    /// Marks the topics as pending until the response arrives, and logs failures.
     fn track_creation(self: &Rc<Self>, names: Vec<String>, response: Response) -> Rc<Semaphore> {
         let ended = Rc::new(Semaphore::new(0));
         let entries = names.iter().map(|name| (name.clone(), ended.clone()));
@@ -151,7 +151,7 @@ impl Shard {
 
     fn tell_refused(&self, topic: &CreatableTopicResult) {
         let code = ErrorCode(topic.error_code);
-        // Somebody else was faster.
+        // TOPIC_ALREADY_EXISTS means that another request created the topic first.
         if code.is_none() || code == ErrorCode::TOPIC_ALREADY_EXISTS {
             return;
         }
@@ -164,7 +164,7 @@ impl Shard {
 
     pub(crate) fn tell_uncreated(&self, topic: &str, why: &str) {
         if self.auto_creation.told.is_news(topic) {
-            tracing::warn!(topic, "a client asks for a topic that cannot be created: {why}");
+            tracing::warn!(topic, "a topic that a client requested cannot be created: {why}");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Core 0: which core serves a new connection, and when. There may be so many in all, by a listener and from an address, and so many
-//! new ones a second.
+//! Decides on core 0 when a new connection is admitted and which core serves it. Enforces the limits on
+//! connection count and creation rate, for the broker, per listener and per address.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::net::IpAddr;
@@ -17,17 +17,17 @@ use super::quotas::now;
 use crate::config::connections::{ConnectionLimits, Limit};
 use crate::promise::{Promise, Promised, promise};
 
-/// Connections by core, listener and address. Only core 0 deals, so only its copy counts.
+/// Counts connections by core, listener and address. Only core 0's instance is used.
 #[derive(Default)]
 pub(crate) struct Dealt {
-    /// Below 0 for a moment if one core tells of a connection's end before another has told of its move.
+    /// Briefly negative if one core reports a connection's close before another has reported its move.
     by_core: Vec<isize>,
     by_listener: BTreeMap<Arc<str>, usize>,
     by_address: HashMap<IpAddr, usize>,
     total: usize,
-    /// Who came when there were as many as there may be, in that order.
+    /// Connections that arrived while a limit was reached, in arrival order.
     waiting: VecDeque<(Newcomer, Promise<Admission>)>,
-    /// Somebody waited when it was last looked.
+    /// Whether connections were waiting at the last check.
     is_full: bool,
     rates: Rates,
 }
@@ -36,32 +36,33 @@ pub(crate) struct Dealt {
 pub(crate) struct Newcomer {
     pub(crate) from: IpAddr,
     pub(crate) listener: Arc<str>,
-    /// The core it came to, if that has a listener of its own.
+    /// The core that accepted the connection, if that core has its own listener.
     pub(crate) came_to: Option<usize>,
 }
 
-/// What becomes of a new connection.
+/// The decision on a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
-    /// By this core.
+    /// The connection is served by this core.
     Served(usize),
-    /// Its address has all that it may have.
+    /// The client's address has reached its connection limit.
     TooMany,
-    /// Its address has had too many of late, for so many milliseconds more.
+    /// The client's address has exceeded its connection creation rate, and is throttled for this many
+    /// milliseconds.
     TooEarly(i64),
 }
 
-/// What holds at the moment.
+/// The limits currently in effect.
 #[derive(Clone, Copy)]
 struct Limits<'a> {
     set: &'a ConnectionLimits,
-    /// As many as leave descriptors to files.
+    /// The most connections that still leave enough file descriptors for files.
     possible: usize,
-    /// Other brokers come by it, and do not wait for clients to leave.
+    /// The inter-broker listener, which is exempt from the broker-wide limits.
     of_brokers: Option<&'a str>,
 }
 
-/// New connections of late.
+/// Recent connection creation rates.
 #[derive(Default)]
 struct Rates {
     all: Rate,
@@ -69,7 +70,7 @@ struct Rates {
     by_address: HashMap<IpAddr, Rate>,
 }
 
-/// Addresses whose new connections are counted at a time: there are very many of the newer kind.
+/// The maximum number of addresses whose rates are tracked at a time; IPv6 allows very many.
 const ADDRESSES_MAX: usize = 20_000;
 
 impl Limits<'_> {
@@ -83,7 +84,7 @@ impl Limits<'_> {
 }
 
 impl Shard {
-    /// The core that serves a new connection, once there may be one more. Core 0 calls it.
+    /// Core 0 only: waits until the limits allow a new connection, then assigns it to a core or refuses it.
     pub(crate) fn deal(self: &Rc<Self>, newcomer: Newcomer) -> LocalFuture<'static, Admission> {
         let shard = self.clone();
         Box::pin(async move {
@@ -106,21 +107,22 @@ impl Shard {
         })
     }
 
-    /// Core 0: lets in who waits, as far as there is room.
+    /// Core 0 only: admits waiting connections as far as the limits allow.
     pub(crate) fn admit_waiting(&self) {
         self.with_limits(Dealt::admit);
     }
 
-    /// Core 0: lets in who waited for files to be closed, and tells when connections wait for long.
+    /// Core 0 only: admits connections that waited for file descriptors, and logs when connections start or
+    /// stop waiting.
     pub(super) fn look_after_newcomers(&self) {
         self.with_limits(|dealt, limits| {
             dealt.admit(limits);
             let limit = if dealt.total >= limits.possible { "open files" } else { "max.connections" };
             match dealt.news_of_waiting() {
                 Some(true) => {
-                    tracing::warn!(limit, open = dealt.total, "new connections wait until others end");
+                    tracing::warn!(limit, open = dealt.total, "connection limit reached; new connections wait until others end");
                 }
-                Some(false) => tracing::info!(open = dealt.total, "new connections need not wait any more"),
+                Some(false) => tracing::info!(open = dealt.total, "below the connection limit again; new connections need not wait any more"),
                 None => {}
             }
         });
@@ -128,7 +130,7 @@ impl Shard {
 
     fn with_limits<T>(&self, work: impl FnOnce(&mut Dealt, Limits<'_>) -> T) -> T {
         let set = self.connection_limits.borrow();
-        // Kafka: where all come by one listener, brokers wait like others.
+        // Kafka: with a single listener, inter-broker connections wait like all others.
         let membership = self.config.membership.as_ref().filter(|_| self.config.listeners.len() > 1);
         let of_brokers = membership.map(|it| it.inter_broker_listener.as_str());
         let limits = Limits { set: &set, possible: host().connections_max(), of_brokers };
@@ -141,8 +143,8 @@ impl Dealt {
         Self { by_core: vec![0; cores], ..Self::default() }
     }
 
-    /// Counts a new connection. How long it has to wait, and all behind it that come to the same listener, because there are too many
-    /// new ones a second.
+    /// Counts a new connection against the creation rate limits. Returns how long it, and later connections
+    /// on the same listener, must wait.
     fn delay_ms(&mut self, listener: &Arc<str>, limits: Limits<'_>, window: Window, now: Uptime) -> i64 {
         let limit = limits.of_listener(listener).a_second;
         let mut delay_ms = 0;
@@ -157,7 +159,8 @@ impl Dealt {
         delay_ms.min(window.sample_ms)
     }
 
-    /// Counts a new connection of an address that may have so many a second. How long it is too early for it.
+    /// Counts a new connection against its address's creation rate limit. Returns the throttle time, or 0 if
+    /// it is within the limit.
     fn too_early_ms(&mut self, from: IpAddr, limit: f64, window: Window, now: Uptime) -> i64 {
         let by_address = &mut self.rates.by_address;
         if by_address.len() >= ADDRESSES_MAX {
@@ -170,8 +173,8 @@ impl Dealt {
         wait_ms.min(window.sample_ms)
     }
 
-    /// The core that is to serve a connection, once there may be one more: the one it came to, if that has a listener of its
-    /// own, else the least-loaded.
+    /// Queues a connection. Once the limits allow it, it is assigned to the core that accepted it if that has
+    /// its own listener, and otherwise to the least loaded core.
     fn deal(&mut self, newcomer: Newcomer, limits: Limits<'_>) -> Promised<Admission> {
         let (dealt, promised) = promise();
         self.waiting.push_back((newcomer, dealt));
@@ -179,7 +182,8 @@ impl Dealt {
         promised
     }
 
-    /// Lets in who waits, as far as there is room. Who waits for a listener's is in nobody else's way.
+    /// Admits waiting connections as far as the limits allow. A full listener does not block connections on
+    /// other listeners.
     fn admit(&mut self, limits: Limits<'_>) {
         for _ in 0..self.waiting.len() {
             let Some((newcomer, dealt)) = self.waiting.pop_front() else { return };
@@ -198,7 +202,7 @@ impl Dealt {
             && (self.total < limits.set.all.connections || limits.is_of_brokers(listener))
     }
 
-    /// Whether somebody waits, if that has changed since it was last asked.
+    /// Returns whether connections are waiting, if that has changed since the last call.
     fn news_of_waiting(&mut self) -> Option<bool> {
         let is_full = !self.waiting.is_empty();
         (std::mem::replace(&mut self.is_full, is_full) != is_full).then_some(is_full)
@@ -267,7 +271,7 @@ mod tests {
         Newcomer { from: from.parse().unwrap(), listener: "L".into(), came_to }
     }
 
-    /// What a newcomer is told at once.
+    /// Returns the decision if it is available without waiting.
     fn now(mut told: Promised<Admission>) -> Option<Admission> {
         match Pin::new(&mut told).poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(admission) => Some(admission),
@@ -291,7 +295,7 @@ mod tests {
         assert_eq!((dealt.news_of_waiting(), dealt.news_of_waiting()), (Some(true), None));
         dealt.ended(1, &"L".into(), A.parse().unwrap());
         dealt.admit(hold(&set));
-        assert_eq!(now(first), Some(Served(1)), "in the order they came");
+        assert_eq!(now(first), Some(Served(1)), "connections are admitted in arrival order");
         dealt.ended(0, &"L".into(), B.parse().unwrap());
         dealt.admit(hold(&set));
         assert_eq!((now(second), now(third)), (Some(Served(0)), None));
@@ -339,13 +343,13 @@ mod tests {
         assert_eq!((delay_ms(0), delay_ms(0)), (500, 1000));
         let mut too_early_ms = |now| dealt.too_early_ms(A.parse().unwrap(), 1.0, WINDOW, Uptime(now));
         assert_eq!([0; 10].map(&mut too_early_ms), [0; 10]);
-        assert_eq!([0, 0].map(&mut too_early_ms), [1000; 2], "who is not let in does not count");
+        assert_eq!([0, 0].map(&mut too_early_ms), [1000; 2], "refused connections do not count towards the rate");
     }
 
     fn served(dealt: &mut Dealt, from: &str, came_to: Option<usize>) -> usize {
         match now(dealt.deal(newcomer(from, came_to), hold(&limits(9, 9)))) {
             Some(Served(core)) => core,
-            other => panic!("{other:?}, but there is room"),
+            other => panic!("expected the connection to be served, got {other:?}"),
         }
     }
 

@@ -1,4 +1,5 @@
-//! A data directory that fails while the broker runs: its partitions are offline until the next start, all others go on.
+//! Handles a log directory that fails while the broker runs. Its partitions are offline until the next
+//! startup; all others continue.
 
 use std::future::ready;
 use std::rc::Rc;
@@ -8,11 +9,11 @@ use reactor::host;
 
 use super::Shard;
 
-/// What a process ends with that failed.
+/// The exit code of a failed process.
 const FAILED: i32 = 1;
 
 impl Shard {
-    /// Tells all cores of what this one has noticed.
+    /// Reports the failed log directories that this core has noticed to core 0.
     pub(super) async fn tell_of_failures(self: &Rc<Self>) {
         for (at, home) in self.homes.iter().enumerate() {
             if home.has_failed.get() && !home.is_offline.get() {
@@ -25,9 +26,9 @@ impl Shard {
         }
     }
 
-    /// On core 0, which says it once.
+    /// Core 0 only: takes a log directory offline on every core and reports it to the controller, once.
     async fn lose(self: &Rc<Self>, at: usize) {
-        // Who is not registered yet cannot say it; it is told again.
+        // An unregistered broker cannot report to the controller; the core will report the failure again.
         if !self.is_in_office.get() || self.homes[at].is_offline.replace(true) {
             return;
         }
@@ -42,8 +43,8 @@ impl Shard {
         })
         .await;
         if !self.homes.iter().any(|home| home.place.is_log_dir && !home.is_offline.get()) {
-            // Kafka: halts.
-            tracing::error!("no data directory is left: the broker ends");
+            // Kafka: the broker halts when all log directories have failed.
+            tracing::error!("no data directory is left: the broker exits");
             host().exit(FAILED);
         }
         let lost = TakeDirsOffline {
@@ -52,7 +53,8 @@ impl Shard {
             log_dirs: vec![self.homes[at].directory_id.get()],
         };
         if let Err(error) = self.decide(Command::TakeDirsOffline(lost)).await {
-            tracing::warn!(%error, "clients are still sent to the partitions of the directory that failed");
+            tracing::warn!(%error, "failed to report the offline data directory to the controller; clients are still sent \
+                 to its partitions");
         }
     }
 }

@@ -1,19 +1,21 @@
-//! The cache of fetch sessions (KIP-227): ids, epochs and eviction. Their partitions are in `reads/members.rs`.
+//! The fetch session cache (KIP-227): ids, epochs and eviction. A session's partitions are in
+//! `fetch/partitions.rs`.
 //!
-//! A session lives on the core of the connection that made it, a follower's with its partitions. Its id tells
-//! where: a fetch on another core borrows the session's fetcher by message.
+//! A session is stored on the core of the connection that created it; a follower's session is stored with its
+//! partitions. The session id encodes the core, and a fetch on another core borrows the session's fetcher by
+//! message.
 
 use foldhash::{HashMap, HashMapExt};
 use protocol::error_code::ErrorCode;
 
 use super::reads::fetcher::Fetcher;
 
-/// A session unused for so long may be evicted in favour of a new one; one that exists for so long, in favour of a
-/// larger one.
+/// A session unused for this long may be evicted for any new session; one older than this may be evicted for
+/// a larger one.
 const EVICTABLE_AFTER_MS: i64 = 120_000;
-/// Closes a session, or asks for none.
+/// The epoch that closes a session, or requests none.
 pub(crate) const FINAL_EPOCH: i32 = -1;
-/// Asks for everything, and for a new session.
+/// The epoch that requests a full fetch and a new session.
 pub(crate) const INITIAL_EPOCH: i32 = 0;
 
 #[derive(Debug)]
@@ -24,7 +26,7 @@ struct Session {
     created_ms: i64,
     used_ms: i64,
     partitions: usize,
-    /// None while a fetch has it.
+    /// `None` while a fetch has borrowed it.
     fetcher: Option<Box<Fetcher>>,
 }
 
@@ -32,12 +34,12 @@ struct Session {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Opening {
     pub(crate) uses_ids: bool,
-    /// From a broker that is authorized to replicate.
+    /// The request is from a broker that is authorized to replicate.
     pub(crate) is_follower: bool,
     pub(crate) partitions: usize,
 }
 
-/// The core whose session this is, if there is such a session.
+/// Returns the core that stores the session with this id, if it exists.
 pub(crate) fn home(session_id: i32, cores: usize) -> usize {
     session_id.rem_euclid(cores as i32) as usize
 }
@@ -56,8 +58,9 @@ impl Sessions {
         Self { core, cores, slots, open: HashMap::new() }
     }
 
-    /// A new session, whose fetcher has yet to be put back, and the fetcher of the one that it evicted.
-    /// None if there is no slot. Kafka: a session may be empty until the next request that adds nothing.
+    /// Opens a session, whose fetcher must be put back later. Returns its id and the fetcher of the session
+    /// that it evicted, or `None` if no slot is free. Kafka: a session may be empty until the next request
+    /// that adds nothing.
     pub(crate) fn open(
         &mut self,
         opening: Opening,
@@ -102,8 +105,8 @@ impl Sessions {
         Ok(())
     }
 
-    /// Lends a session's fetcher to a fetch. If an earlier fetch still has it, on another connection or
-    /// dropped with one, the session is evicted: its client goes on with a full request.
+    /// Lends a session's fetcher to a fetch. If an earlier fetch still holds it, on another connection or on
+    /// one that was dropped, the session is evicted and its client falls back to a full fetch.
     pub(crate) fn take(&mut self, id: i32) -> Result<Box<Fetcher>, ErrorCode> {
         let fetcher = self.open.get_mut(&id).and_then(|session| session.fetcher.take());
         if fetcher.is_none() {
@@ -112,7 +115,7 @@ impl Sessions {
         fetcher.ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)
     }
 
-    /// Returns the fetcher to the caller if its session is gone.
+    /// Stores the fetcher in its session again. Returns it to the caller if the session is gone.
     #[must_use]
     pub(crate) fn put_back(&mut self, id: i32, fetcher: Box<Fetcher>) -> Option<Box<Fetcher>> {
         let Some(session) = self.open.get_mut(&id) else { return Some(fetcher) };
@@ -125,8 +128,8 @@ impl Sessions {
         self.open.remove(&id)?.fetcher
     }
 
-    /// Which session makes room for one of this size. Kafka: an idle one, or else a smaller one that is not new.
-    /// A follower displaces any consumer, and no consumer displaces an active follower.
+    /// Chooses a session to evict for a new one of this size. Kafka: an idle session, or else a smaller one
+    /// that is not new. A follower displaces any consumer, and no consumer displaces an active follower.
     fn evictable(&self, is_follower: bool, partitions: usize, now_ms: i64) -> Option<i32> {
         let longest_idle = self.open.iter().min_by_key(|(id, session)| (session.used_ms, **id));
         let idle = longest_idle.filter(|(_, session)| session.used_ms + EVICTABLE_AFTER_MS <= now_ms);
@@ -207,10 +210,10 @@ mod tests {
     #[test]
     fn a_small_session_that_is_not_new_makes_way_for_a_larger_one() {
         let mut sessions = with_session_7(1, 2);
-        assert_eq!(open(&mut sessions, consumer(3), 8, 1000), None, "it is new");
+        assert_eq!(open(&mut sessions, consumer(3), 8, 1000), None, "the existing session is too new to evict");
         let now_ms = EVICTABLE_AFTER_MS + 1;
         assert!(sessions.advance(7, 1, false, now_ms).is_ok());
-        assert_eq!(open(&mut sessions, consumer(2), 8, now_ms), None, "it is no smaller");
+        assert_eq!(open(&mut sessions, consumer(2), 8, now_ms), None, "the existing session is not smaller");
         assert_eq!(open(&mut sessions, consumer(3), 8, now_ms), Some(8));
         assert_eq!(sessions.advance(7, 2, false, now_ms), Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND));
     }

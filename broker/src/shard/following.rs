@@ -1,7 +1,8 @@
-//! Copies of partitions that other brokers lead: each core fetches what is new of its own, in one session for each leader.
+//! The replica fetcher, which replicates the partitions that other brokers lead. Each core fetches its own
+//! partitions, with one fetch session per leader.
 //!
-//! A fetch says up to where this broker has a partition, and the leader counts on it. So it is sent when what came before is on stable
-//! storage here.
+//! The leader treats the fetch offset as proof that this replica has everything below it. So a fetch is sent
+//! only after the previously fetched records are durable here.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,35 +33,35 @@ use failures::{FetchError, Health, Reporter};
 use session::Session;
 use tiered::TieredTopics;
 
-/// What one core follows, by leader.
+/// One core's replica fetchers, by leader.
 #[derive(Default)]
 pub(crate) struct Following {
     leaders: RefCell<BTreeMap<i32, Rc<Leader>>>,
-    /// Answers that are being taken in.
+    /// The number of fetch responses that are being processed.
     taking: Cell<usize>,
     reporter: Reporter,
     tiered: TieredTopics,
 }
 
-/// Another broker, and what this core fetches from it.
+/// The replica fetcher for one leader, with the partitions that this core fetches from it.
 #[derive(Default)]
 struct Leader {
     id: i32,
     partitions: RefCell<BTreeMap<PartitionId, Rc<Followed>>>,
-    /// The partitions whose position may differ from what the session has. A fetch visits only these.
+    /// The partitions whose position may differ from the session's. A fetch visits only these.
     changed: RefCell<BTreeSet<PartitionId>>,
-    /// Of fetches as a whole.
+    /// Failures of entire fetch requests.
     failures: FailureStreak,
 }
 
 struct Followed {
     partition: Rc<Partition>,
-    /// After something went wrong with it.
+    /// After an error, the partition is not fetched until this time.
     rests_until_ns: Cell<u64>,
-    /// Opening or flushing its log takes long: the other partitions no longer wait for it.
+    /// Opening or syncing the log is slow, so the other partitions no longer wait for it.
     is_slow: Cell<bool>,
     health: RefCell<Health>,
-    /// What the session was last given.
+    /// The position last passed to the session.
     reported: Cell<Option<Wanted>>,
 }
 
@@ -79,7 +80,7 @@ impl Leader {
 }
 
 impl Shard {
-    /// A partition of this core is followed from a leader, or (None) from nobody any more.
+    /// Sets the leader from which a partition of this core is fetched. `None` stops fetching it.
     pub(super) fn follow_leader(
         self: &Rc<Self>,
         id: PartitionId,
@@ -90,7 +91,7 @@ impl Shard {
         let mut health = Health::default();
         for from in leaders.values().filter(|from| Some(from.id) != leader) {
             if let Some(followed) = from.remove(id) {
-                // A failure is over when a fetch succeeds, from whichever leader.
+                // Keep the failure state: it ends only when a fetch succeeds, from whichever leader.
                 health = followed.health.take();
             }
         }
@@ -117,14 +118,14 @@ impl Shard {
         }
     }
 
-    /// A partition is this broker's no more.
+    /// Stops fetching a partition that this broker no longer hosts.
     pub(super) fn follow_nobody(&self, id: PartitionId) {
         for from in self.following.leaders.borrow().values() {
             from.remove(id);
         }
     }
 
-    /// As long as there is something to follow.
+    /// Runs the replica fetcher for one leader, as long as it has partitions.
     async fn fetch_from(self: Rc<Self>, from: Rc<Leader>) {
         let mut connection: Option<(Peer, Session)> = None;
         while !self.is_closing() && !from.partitions.borrow().is_empty() {
@@ -146,10 +147,11 @@ impl Shard {
         if from.failures.is_lasting() && !self.is_closing() {
             tracing::info!(
                 leader = from.id,
-                "no longer fetching from the failing leader: it leads nothing that is replicated here"
+                "no longer fetching from the failing leader: it leads no partition that this broker \
+                 replicates"
             );
         }
-        // Order: nobody can have been added since the last look, or there would be one to follow.
+        // Order: no await since the loop's last check, so no partition can have been added.
         self.following.leaders.borrow_mut().remove(&from.id);
     }
 
@@ -167,7 +169,7 @@ impl Shard {
         self.fetch_once(from, session, peer).await
     }
 
-    /// Updates the gauge of stuck replicas and warns of tiered topics. Called periodically.
+    /// Updates the gauge of stuck replicas and warns about tiered topics. Called periodically.
     pub(super) fn watch_replicas(&self) {
         let mut stuck = self.partitions.borrow().values().filter(|it| it.is_given_up.get()).count();
         for from in self.following.leaders.borrow().values() {
@@ -185,14 +187,14 @@ impl Shard {
         }
     }
 
-    /// Once the core closes: nothing more comes into logs that others lead.
+    /// During shutdown, waits until no fetch response is being appended to a follower's log.
     pub(super) async fn end_following(&self) {
         while self.following.taking.get() > 0 {
             host().sleep(END_STEP).await;
         }
     }
 
-    /// Where a broker listens for others.
+    /// Returns a broker's address on the inter-broker listener.
     pub(super) fn address_of(&self, broker: i32) -> Option<Address> {
         let image = self.image.borrow();
         let listener = &self.config.membership.as_ref()?.inter_broker_listener;
@@ -254,7 +256,8 @@ impl Shard {
                 }
                 let followed = from.partitions.borrow().get(&id).cloned();
                 let Some(followed) = followed.filter(|it| it.partition.log_as_asked(wanted).is_some()) else {
-                    // The leader would not say its high watermark a second time.
+                    // This partition's response is dropped. Force a full fetch, because the leader would not
+                    // repeat its high watermark.
                     session.begin_anew();
                     continue;
                 };
@@ -266,7 +269,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Takes in what came for one partition.
+    /// Processes the fetch response for one partition.
     async fn take(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
@@ -282,7 +285,7 @@ impl Shard {
         }
     }
 
-    /// A partition may have become this broker's to lead while it was cut.
+    /// Loads the partition's coordinator if this broker became the leader while the log was being truncated.
     fn resume_leading(self: &Rc<Self>, partition: &Partition) {
         if partition.check_led().is_ok() {
             self.follow_coordinator(
@@ -292,7 +295,8 @@ impl Shard {
         }
     }
 
-    /// A partition that failed rests while the others go on. A failed connection concerns them all.
+    /// Backs off a partition that failed, while the others continue. A connection failure affects them all
+    /// and is returned.
     fn back_off_after(
         &self,
         outcome: Result<(), FetchError>,
@@ -317,5 +321,5 @@ impl Shard {
 }
 
 const END_STEP: Duration = Duration::from_millis(1);
-/// How often it is looked for a leader's address, or for a log that can be opened.
+/// How often to check again for a leader's address, or for a partition that is ready to fetch.
 const LOOK_EVERY: Duration = Duration::from_millis(100);

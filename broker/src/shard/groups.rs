@@ -1,4 +1,4 @@
-//! Groups: each lives where its partition of `__consumer_offsets` does.
+//! Group coordinators. Each group is coordinated on the core that owns its partition of `__consumer_offsets`.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -33,7 +33,8 @@ impl Coordinated for Groups {
 }
 
 impl Shard {
-    /// A topic is gone: so is what groups have committed for it, or if it kept the groups, these.
+    /// Handles a deleted topic by removing its committed offsets, or by unloading all groups if it is
+    /// `__consumer_offsets`.
     pub(super) fn groups_lose_topic(self: &Rc<Self>, name: &str, id: Uuid) {
         if name == OFFSETS_TOPIC {
             return self.groups.forget(|_| true);
@@ -42,7 +43,8 @@ impl Shard {
         self.groups.all().iter().for_each(|coordinator| coordinator.tell(gone()));
     }
 
-    /// This broker leads a partition. In `__share_group_state` that makes it a share coordinator, which it cannot be.
+    /// Called when this broker becomes a partition's leader. In `__share_group_state` that would make it a
+    /// share coordinator, which Millstream does not implement.
     pub(super) fn warn_if_share_state(&self, id: PartitionId) {
         let is_share_state =
             self.image.borrow().topics.by_id(id.topic).is_some_and(|topic| &*topic.name == SHARE_STATE_TOPIC);

@@ -1,4 +1,5 @@
-//! The keys of identity providers, by which listeners with OAUTHBEARER judge tokens. Core 0 has them fetched, and tells every core.
+//! The identity providers' key sets (JWKS), with which OAUTHBEARER listeners validate tokens. Core 0 fetches
+//! them and sends them to every core.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,11 +17,11 @@ use crate::promise::aside;
 use crate::security::jwt::Jwks;
 use crate::transport::web;
 
-/// Of every listener that has some, by its name.
+/// The key set of each OAUTHBEARER listener, by listener name.
 #[derive(Default)]
 pub(crate) struct JwksOfListeners {
     known: RefCell<BTreeMap<String, Arc<Jwks>>>,
-    /// Core 0: when each is fetched next, and how long it then waits if that fails.
+    /// Core 0 only: when each key set is fetched next, and the backoff after a failure.
     due: RefCell<BTreeMap<String, Due>>,
     failure_logs: RefCell<BTreeMap<String, LogLimit>>,
 }
@@ -29,7 +30,7 @@ pub(crate) struct JwksOfListeners {
 struct Due {
     at_ns: u64,
     pause_ms: u64,
-    /// Never again before, whoever asks.
+    /// The earliest time of the next fetch, even if a token requests a refresh.
     earliest_ns: u64,
 }
 
@@ -38,7 +39,8 @@ impl Shard {
         self.jwks.known.borrow().get(&*caller.listener).cloned()
     }
 
-    /// A token names a key that is not known: the identity provider may have a new one.
+    /// Requests an early refresh, because a token names an unknown key and the identity provider may have a
+    /// new one.
     pub(super) fn want_jwks(listener: Arc<str>) {
         let hurry = move || {
             if let Some(due) = here().jwks.due.borrow_mut().get_mut(&*listener) {
@@ -48,7 +50,7 @@ impl Shard {
         host().send(0, Box::new(hurry));
     }
 
-    /// Core 0: fetches what is due.
+    /// Core 0 only: fetches the key sets that are due.
     pub(crate) async fn renew_jwks(self: &Rc<Self>) {
         for (listener, sasl) in &self.config.sasl {
             let Some(rules) = &sasl.oauthbearer else { continue };
@@ -79,7 +81,8 @@ impl Shard {
         }
     }
 
-    /// Earlier keys stay in use only if no key set can be fetched. An empty one revokes them.
+    /// Fetches and installs a key set. Earlier keys stay in use only if the fetch fails; an empty set revokes
+    /// them.
     async fn fetch_jwks(self: &Rc<Self>, listener: &str, rules: &OauthBearer) -> Result<(), String> {
         let (url, https) = (rules.jwks_url.clone(), rules.https.clone());
         let jwks = Arc::new(aside(move || Jwks::parse(&web::read(&url, &https, PATIENCE)?)).await?);

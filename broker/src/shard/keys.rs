@@ -1,5 +1,5 @@
-//! The keys of listeners with TLS. They are read anew when their files change, or when a setting of theirs does; connections that
-//! are open keep what they began with.
+//! The keys of TLS listeners. They are reloaded when their files or settings change; open connections keep
+//! the keys that they started with.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -12,15 +12,15 @@ use crate::transport::key::Key;
 use crate::transport::settings::{ClientAuth, SslSettings};
 use crate::transport::stores::StoreError;
 
-/// Those of every listener that has some, by its index.
+/// The key of each TLS listener, by listener index.
 pub(crate) type Keys = BTreeMap<usize, Key>;
 
-/// The settings that say whom a listener trusts.
+/// The settings that define a listener's trust store.
 pub(super) const TRUST_STORES: &[&str] = &["ssl.truststore.location", "ssl.truststore.certificates"];
 
 impl Shard {
-    /// Core 0, before the first client: what was set while the broker last ran holds, and tokens can be judged. Clients do not try
-    /// again after a login that was refused.
+    /// Core 0 only, before the first client connects: applies the dynamic TLS settings of the last run and
+    /// fetches the JWKS. Both must be ready, because clients do not retry after failed authentication.
     pub(crate) async fn prepare_keys(self: &Rc<Self>) -> Result<(), (String, StoreError)> {
         let values = self.config.values_now(&self.image.borrow());
         let encrypted = self.config.listeners.iter().filter(|it| it.protocol.is_encrypted());
@@ -33,8 +33,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Core 0: has every core use new keys, where a listener's files are others than they were. What cannot be read changes
-    /// nothing.
+    /// Core 0 only: reloads the keys whose files have changed and installs them on every core. If they cannot
+    /// be read, the old keys stay.
     pub(crate) async fn renew_keys(self: &Rc<Self>) {
         let own_keys = self.own_keys.borrow().clone();
         for key in own_keys {
@@ -81,7 +81,8 @@ impl Shard {
     }
 }
 
-/// A trust store that was set dynamically must load: the static one would admit those whom it shut out.
+/// Checks that a dynamically set trust store loads. Falling back to the static one would admit clients that
+/// the dynamic one excludes.
 async fn load_dynamic_trust(values: &Values, listener: &Listener) -> Result<(), StoreError> {
     let own = values.narrowed_to(&listener.name);
     let is_dynamic = |name: &&str| own.given(name).is_some_and(|given| given.origin == Origin::Running);
@@ -92,11 +93,12 @@ async fn load_dynamic_trust(values: &Values, listener: &Listener) -> Result<(), 
     }
     aside(move || Key::of_server(settings).map(drop)).await.map_err(|error| {
         let remedy = "restore the file, or start without this listener and unset the setting";
-        StoreError::Setting(name, format!("the dynamic value cannot be put in force ({error}); {remedy}"))
+        StoreError::Setting(name, format!("the dynamic value cannot be applied ({error}); {remedy}"))
     })
 }
 
-/// Kafka: who logs in is asked for a certificate, too, only where the listener itself says so (KIP-684).
+/// Returns a listener's server-side TLS settings. Kafka: a SASL listener requests client certificates only if
+/// `ssl.client.auth` is set for that listener (KIP-684).
 pub(crate) fn settings_towards_clients(
     values: &Values,
     listener: &Listener,
@@ -108,7 +110,7 @@ pub(crate) fn settings_towards_clients(
     Ok(settings)
 }
 
-/// What a listener's TLS goes by.
+/// Returns a listener's TLS settings.
 pub(crate) fn ssl_settings(values: &Values, listener: &str) -> Result<SslSettings, StoreError> {
     let own = values.narrowed_to(listener);
     let said = |name: &str| own.value(name).map(|value| value.to_string());

@@ -1,4 +1,4 @@
-//! Leader epochs that begin while the broker runs: a log has fewer records than somebody may have read.
+//! Starts a new leader epoch while the broker runs, when a log has lost records that a client may have read.
 
 use std::rc::Rc;
 
@@ -9,8 +9,8 @@ use storage::disk::LocalFuture;
 use super::here;
 use crate::partition::Partition;
 
-/// Has the controller begin a new epoch of a partition of this core whose log is being opened. When this returns well, the
-/// epoch is durable, and the partition has it.
+/// Has the controller start a new leader epoch for a partition of this core whose log is being opened. On
+/// success the epoch is durable and the partition uses it.
 pub(crate) fn start(partition: Rc<Partition>) -> LocalFuture<'static, Result<(), Error>> {
     let shard = here();
     Box::pin(async move {
@@ -21,8 +21,8 @@ pub(crate) fn start(partition: Rc<Partition>) -> LocalFuture<'static, Result<(),
             partition: partition.index,
         });
         let Reply::StartLeaderEpoch(started) = shard.decide_for(&partition, command).await? else {
-            unreachable!("a new epoch answers who asks for one")
+            unreachable!("unexpected reply to StartLeaderEpoch")
         };
-        started.map_err(|refused| Error::Fenced(format!("it gets no new leader epoch: {}", refused.code)))
+        started.map_err(|refused| Error::Fenced(format!("the controller did not start a new leader epoch: {}", refused.code)))
     })
 }

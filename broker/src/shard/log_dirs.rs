@@ -1,4 +1,4 @@
-//! What lies in which data directory, and how much room it takes.
+//! DescribeLogDirs support: which replicas are stored in which log directory, and their sizes.
 
 use std::io::ErrorKind;
 use std::rc::Rc;
@@ -11,22 +11,22 @@ use storage::format::{Fate, SegmentFile, parse_segment_file_name};
 use super::{PartitionId, Shard};
 use crate::partition::home::Home;
 
-/// A partition as it lies in a directory.
+/// A replica as it is stored in a log directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Stored {
     pub(crate) directory: Uuid,
     pub(crate) topic: Arc<str>,
     pub(crate) index: i32,
     pub(crate) bytes: u64,
-    /// None: it is the log. Else a copy on its way here, and how many offsets it lacks.
+    /// `None` for the current log. For a future replica, the number of offsets by which it lags.
     pub(crate) copy_lag: Option<i64>,
 }
 
-/// Which partitions are asked for, by topic; None: all.
+/// The requested partitions by topic; `None` means all.
 pub(crate) type Wanted = Option<Arc<std::collections::BTreeMap<String, Vec<i32>>>>;
 
 impl Shard {
-    /// The partitions of this core, without opening any for it.
+    /// Describes this core's replicas without opening their logs.
     pub(crate) async fn stored(&self, wanted: Wanted) -> Vec<Stored> {
         let mut stored = Vec::new();
         let mut unknown = Vec::new();
@@ -71,7 +71,7 @@ impl Shard {
         lying
     }
 
-    /// Of a partition that moves.
+    /// Describes the future replica of a partition that is moving to another log directory.
     fn copy(&self, id: PartitionId, topic: &Arc<str>) -> Option<Stored> {
         let partition = self.partitions.borrow().get(&id).cloned()?;
         let moving = partition.moving()?;
@@ -84,7 +84,7 @@ impl Shard {
         })
     }
 
-    /// By the log if it is open, else by the catalogue.
+    /// Returns the size from the log if it is open, and otherwise from the catalogue.
     fn known_bytes(&self, id: PartitionId, topic: &str, home: &Home) -> Option<u64> {
         if let Some(log) = self.partitions.borrow().get(&id).and_then(|partition| partition.log()) {
             return Some(log.size_bytes());
@@ -98,13 +98,13 @@ impl Shard {
     }
 }
 
-/// After a crash, before the log was opened.
+/// Sums the segment files, for a log that has not been opened since a crash.
 async fn bytes_on_disk(home: &Home, folder: &str) -> u64 {
     let entries = match home.disk.list(folder).await {
         Ok(entries) => entries,
         Err(error) => {
             if error.kind() != ErrorKind::NotFound {
-                tracing::warn!(folder, %error, "folder cannot be listed");
+                tracing::warn!(folder, %error, "failed to list the partition directory; reporting its size as 0");
             }
             return 0;
         }

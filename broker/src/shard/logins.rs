@@ -1,4 +1,4 @@
-//! Clients log in: what their connections remember of it.
+//! SASL authentication of clients, and the authentication state of their connections.
 
 use std::future::ready;
 use std::mem;
@@ -20,18 +20,20 @@ use crate::security::jwt::Unfit;
 use crate::security::login::{Attempt, Login};
 use crate::security::nonce;
 
-/// A cause may quote a client, whose messages can be large.
+/// Limits the length of a logged cause, which may quote a large client message.
 const CAUSE_CHARS_MAX: usize = 300;
 
-/// What a client hears of one message of its login.
+/// The response to one SASL message.
 pub(crate) struct Answer {
     pub(crate) message: Vec<u8>,
-    /// How long it is in before it has to log in anew; 0: as long as it likes, or it is not in yet.
+    /// The session lifetime, after which the client must re-authenticate; 0 if unlimited or if authentication
+    /// is not complete.
     pub(crate) lasts_ms: i64,
 }
 
 impl Shard {
-    /// A connection begins, or goes on here.
+    /// Requires authentication if the listener uses SASL. Called when a connection opens on, or moves to,
+    /// this core.
     pub(crate) fn expect_login(&self, caller: &Caller) {
         let mut identity = caller.identity.borrow_mut();
         if matches!(identity.login, Login::NotAsked) && self.sasl(caller).is_some() {
@@ -39,21 +41,21 @@ impl Shard {
         }
     }
 
-    /// What the caller's listener asks of those who log in.
+    /// The SASL settings of the caller's listener.
     pub(crate) fn sasl(&self, caller: &Caller) -> Option<&Sasl> {
         self.config.sasl.get(&*caller.listener)
     }
 
-    /// Whether the state of the connection's login allows this request. If not, the login has failed.
+    /// Whether the connection's authentication state allows this request. If not, authentication has failed.
     pub(crate) fn admits_request(&self, caller: &Caller, key: ApiKey) -> bool {
         let login = &mut caller.identity.borrow_mut().login;
         let cause = match login {
             Login::NotAsked => return true,
-            // Already reported.
+            // The failure was already reported.
             Login::Failed => return false,
             Login::Done(_) => "the session expired without re-authentication",
             Login::Expected { .. } | Login::UnderWay(_) => {
-                "request before login; check the client's `security.protocol`"
+                "request before authentication; check the client's `security.protocol`"
             }
         };
         let is_admitted = login.admits(key, || host().now_ns());
@@ -63,7 +65,7 @@ impl Shard {
         is_admitted
     }
 
-    /// How large the next frame of a connection may be.
+    /// The maximum size of the connection's next frame.
     pub(crate) fn frame_bytes_max(&self, caller: &Caller) -> usize {
         match caller.identity.borrow().login {
             Login::NotAsked | Login::Done(_) => self.config.socket_request_max_bytes,
@@ -71,7 +73,8 @@ impl Shard {
         }
     }
 
-    /// Takes in a client's next message. An error is what it is told; nothing else is listened to then.
+    /// Processes the client's next SASL message. An error is the message for the client; the connection
+    /// accepts no further requests after it.
     pub(crate) fn log_in(
         self: &Rc<Self>,
         caller: &Caller,
@@ -79,7 +82,7 @@ impl Shard {
     ) -> LocalFuture<'static, Result<Answer, String>> {
         let login = mem::replace(&mut caller.identity.borrow_mut().login, Login::Failed);
         let Login::UnderWay(mut attempt) = login else {
-            return Box::pin(ready(Err("no login is under way".to_owned())));
+            return Box::pin(ready(Err("no SASL authentication is in progress".to_owned())));
         };
         let rules = self.sasl(caller).and_then(|sasl| sasl.gssapi.clone());
         let Some(rules) = rules.filter(|_| attempt.exchange.blocks()) else {
@@ -113,7 +116,7 @@ impl Shard {
             Ok(Step::Done(message, shown)) => match self.let_in(caller, &mut identity, &attempt, shown) {
                 Ok(lasts_ms) => {
                     let (mechanism, user) = (mechanism.name(), &identity.principal);
-                    tracing::debug!(peer = %caller.peer, listener = %caller.listener, mechanism, %user, "logged in");
+                    tracing::debug!(peer = %caller.peer, listener = %caller.listener, mechanism, %user, "client authenticated");
                     return Ok(Answer { message, lasts_ms });
                 }
                 Err(message) => Refused::because(message),
@@ -127,12 +130,12 @@ impl Shard {
         Err(refused.message.unwrap_or_else(|| invalid_credentials(&attempt)))
     }
 
-    /// Counts a refused login, and logs it within a rate limit.
+    /// Counts a failed authentication and logs it, with a rate limit.
     pub(crate) fn report_refused_login(&self, caller: &Caller, mechanism: Option<Mechanism>, cause: &str) {
         let why: String = cause.chars().take(CAUSE_CHARS_MAX).collect();
         if let Some(suppressed) = self.metrics.logins.count_refusal(caller.peer.ip(), &why, host().now_ns()) {
             let (peer, listener, mechanism) = (caller.peer, &caller.listener, mechanism.map(Mechanism::name));
-            tracing::info!(%peer, %listener, mechanism, why, suppressed, "login refused");
+            tracing::info!(%peer, %listener, mechanism, why, suppressed, "authentication failed (login refused)");
         }
     }
 
@@ -141,7 +144,7 @@ impl Shard {
         let jwks = self.jwks_of(caller);
         let unfit = |why| {
             self.report_refused_login(caller, Some(Mechanism::OauthBearer), &format!("invalid token: {why}"));
-            // A token without a key id, or a new key under an old id, shows up as a wrong signature.
+            // A token without a key id, or a new key under an old id, shows up as an invalid signature.
             if matches!(why, Unfit::NoKeys | Unfit::UnknownKey | Unfit::Signature) {
                 Self::want_jwks(caller.listener.clone());
             }
@@ -158,7 +161,7 @@ impl Shard {
         attempt.exchange.step(message, &known)
     }
 
-    /// How long for.
+    /// Sets the connection's authenticated identity. Returns the session lifetime in milliseconds.
     fn let_in(
         &self,
         caller: &Caller,
@@ -172,7 +175,7 @@ impl Shard {
         let principal = Principal::user(shown.user);
         let earlier = &identity.principal;
         if attempt.began_again_ns.is_some() && **earlier != principal {
-            // Kafka: this is how it writes them here.
+            // Kafka: this message formats principals with a dot.
             let [from, to] = [earlier, &principal].map(|it| format!("{}.{}", it.kind, it.name));
             return Err(format!("Cannot change principals during re-authentication from {from}: {to}"));
         }

@@ -1,7 +1,7 @@
-//! Work for another core's partition is a message: `shard.on(owner, ...)`.
+//! Sends work to the core that owns a partition, as a message: `shard.on(owner, ...)`.
 //!
-//! The work's synchronous part runs on the owner in the order sent (per pair of cores); its future is
-//! finished there, and the answer comes back as another message.
+//! The synchronous part of the work runs on the owner in the order sent, per pair of cores. Its future
+//! completes there, and the result comes back as another message.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -15,10 +15,10 @@ use super::timed::timed;
 use super::{Shard, here};
 use crate::promise::{Promise, Promised, promise};
 
-/// What the work gave, and how many nanoseconds the other core spent on it, if that is asked for.
+/// The work's result, and the nanoseconds that the other core spent on it if quotas are set.
 type Answer = (Box<dyn Any + Send>, u64);
 
-/// Answers this core still waits for, by the number it sent along.
+/// The results that this core is waiting for, by the id sent with the work.
 #[derive(Default)]
 pub(crate) struct Mailbox {
     next: Cell<u64>,
@@ -27,14 +27,14 @@ pub(crate) struct Mailbox {
     spent_ns: Cell<u64>,
 }
 
-/// Whose work was asked for since this was last taken.
+/// Which cores were given work since the last [`Mailbox::take_cores_used`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Asked {
     #[default]
     Nobody,
-    /// One other core, which had been waiting for something to do.
+    /// Exactly one other core, which was asleep.
     Woken(usize),
-    /// This core, a core that was awake, or several.
+    /// This core, a core that was awake, or several cores.
     Others,
 }
 
@@ -61,7 +61,7 @@ impl Mailbox {
         self.asked.take()
     }
 
-    /// The request being handled has work on this core.
+    /// Records that the request being handled has work on this core.
     pub(super) fn note_own_work(&self) {
         self.asked.set(Asked::Others);
     }
@@ -70,19 +70,19 @@ impl Mailbox {
         self.spent_ns.set(self.spent_ns.get() + spent_ns);
     }
 
-    /// What other cores have spent on what this one waited for, since this was last taken.
+    /// Returns and resets the time that other cores have spent on work that this core waited for.
     pub(crate) fn take_spent_ns(&self) -> u64 {
         self.spent_ns.take()
     }
 
     fn deliver(&self, number: u64, answer: Answer) {
         let promise = self.waiting.borrow_mut().remove(&number);
-        promise.expect("each answer is awaited once").fulfil(answer);
+        promise.expect("each result is awaited exactly once").fulfil(answer);
     }
 }
 
 impl Shard {
-    /// Runs `work` on `core` and resolves to what it gives. On this very core it starts at once.
+    /// Runs `work` on `core` and resolves to its result. On the current core the work starts at once.
     pub(crate) fn on<R, F>(self: &Rc<Self>, core: usize, work: F) -> LocalFuture<'static, R>
     where
         R: Send + 'static,
@@ -120,18 +120,18 @@ impl Shard {
             if spent_ns > 0 {
                 here().mailbox.add_spent_ns(spent_ns);
             }
-            *given.downcast::<R>().expect("the work's own answer")
+            *given.downcast::<R>().expect("the result has the work's return type")
         })
     }
 
-    /// Sends work to another core, and counts it.
+    /// Sends a job to another core and counts the hop.
     pub(super) fn post(&self, core: usize, job: Job) {
         self.metrics.hops.add(1);
         let woken = host().send(core, job);
         self.mailbox.asked.set(self.mailbox.asked.get().and(core, woken));
     }
 
-    /// Runs `work` on every core and waits until all have.
+    /// Runs `work` on every core and waits for all results.
     pub(crate) async fn on_every_core<R, F>(self: &Rc<Self>, work: F) -> Vec<R>
     where
         R: Send + 'static,
@@ -153,9 +153,9 @@ mod tests {
     #[test]
     fn one_core_that_had_to_be_woken_is_told_from_all_else() {
         assert_eq!(Asked::Nobody.and(1, true), Asked::Woken(1));
-        assert_eq!(Asked::Woken(1).and(1, false), Asked::Woken(1), "more for a core that was just woken");
+        assert_eq!(Asked::Woken(1).and(1, false), Asked::Woken(1), "more work for a core that was just woken");
         assert_eq!(Asked::Woken(1).and(2, true), Asked::Others);
-        assert_eq!(Asked::Nobody.and(1, false), Asked::Others, "it was awake");
+        assert_eq!(Asked::Nobody.and(1, false), Asked::Others, "the core was already awake");
         assert_eq!(Asked::Others.and(1, true), Asked::Others);
     }
 }

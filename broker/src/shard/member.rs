@@ -1,5 +1,6 @@
-//! This broker as a member of a cluster whose controllers are other nodes: it registers with them, says that it lives, applies what they
-//! decide, and asks them for what it cannot decide itself. On core 0.
+//! The broker lifecycle in a cluster with remote controllers: registration, heartbeats, fencing and
+//! controlled shutdown. The submodules apply the controllers' metadata and send them requests. Runs on core
+//! 0.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -34,21 +35,23 @@ use forward::Forwarder;
 use heartbeats::Health;
 use requests::RequestQueue;
 
+/// This broker as a member of a cluster with remote controllers. Corresponds to Kafka's
+/// `BrokerLifecycleManager` and its channels to the controller.
 pub(crate) struct Member {
     node_id: i32,
     rules: Membership,
     pub(super) observer: Rc<Observer>,
     broker_epoch: Cell<i64>,
-    /// What the next heartbeat asks for.
+    /// The state that the next heartbeat requests.
     wish: Cell<Wish>,
-    /// What the last one was answered.
+    /// The response to the last accepted heartbeat.
     heard: RefCell<BrokerHeartbeatResponse>,
     health: Health,
-    /// Directories that failed.
+    /// The ids of the failed log directories.
     offline_dirs: RefCell<Vec<Uuid>>,
-    /// Ends the pause before the next heartbeat.
+    /// Wakes the heartbeat task before its next heartbeat is due.
     pause: RefCell<Option<Promise<()>>>,
-    /// For what this broker decides nothing about.
+    /// The queue for this broker's own requests to the controller.
     asking: RequestQueue,
     forwarding: Forwarder,
     proposals: Proposals,
@@ -56,20 +59,21 @@ pub(crate) struct Member {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wish {
-    /// Not to lead anything yet.
+    /// Stay fenced, and so lead nothing yet.
     Fenced,
-    /// To be unfenced, only so that it can be fenced again.
+    /// Become unfenced, only in order to be fenced again; see `inherited.rs`.
     Resigning,
     Serving,
-    /// To hand over what it leads, and to be let go.
+    /// Controlled shutdown: hand over all leaderships and get permission to stop.
     ShutDown,
 }
 
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Kafka: until a broker that starts has caught up, and while one waits to be let go.
+/// The short polling interval used, as in Kafka, while a starting broker catches up and during a controlled
+/// shutdown.
 const HASTE: Duration = Duration::from_millis(10);
 const RETRY: Duration = Duration::from_millis(100);
-/// After a failure that does not pass with an election.
+/// The backoff after a failure that an election does not fix.
 const SLOW_RETRY: Duration = Duration::from_millis(500);
 
 impl Member {
@@ -91,7 +95,7 @@ impl Member {
         })
     }
 
-    /// Registers this broker, and begins to send heartbeats. Returns its broker epoch.
+    /// Registers this broker and starts sending heartbeats. Returns the broker epoch.
     pub(crate) async fn register(
         self: &Rc<Self>,
         request: BrokerRegistrationRequest,
@@ -115,9 +119,9 @@ impl Member {
                 return Err(self.timed_out(&cause));
             }
             if !std::mem::replace(&mut has_logged, true) {
-                tracing::info!(why = cause, "not registered yet; trying again");
+                tracing::info!(why = cause, "broker is not registered yet; trying again");
             }
-            // After a crash the last run's session has to expire first.
+            // After a crash, the last run's session has to expire first.
             let is_routine = is_taken && waited_ms < self.rules.session_timeout_ms;
             if !is_routine && failures.failed(host().now_ns()).is_some() {
                 tracing::warn!(cause, waited_ms, "failed to register with the controller; retrying");
@@ -137,7 +141,7 @@ impl Member {
         ))
     }
 
-    /// Says that this broker lives, until it is let go.
+    /// Sends heartbeats until the controller allows the broker to shut down.
     async fn live(self: Rc<Self>) {
         let mut channel = ControllerChannel::new(self.observer.active().clone(), self.node_id.to_string());
         let interval = Duration::from_millis(self.rules.heartbeat_interval_ms);
@@ -168,7 +172,7 @@ impl Member {
                     if is_lasting { soon.max(interval / 4) } else { soon }
                 }
             };
-            // The wish may have changed while the heartbeat was in flight.
+            // The target state may have changed while the heartbeat was in flight.
             if self.wish.get() == wish {
                 self.rest(pause).await;
             }
@@ -195,7 +199,7 @@ impl Member {
         }
     }
 
-    /// What the applied metadata says of this broker.
+    /// Records whether the applied metadata shows this broker as fenced.
     fn note_fenced(&self, is_fenced: bool) {
         if self.wish.get() == Wish::Serving {
             self.health.note_fenced(is_fenced, &self.observer.metrics().membership, host().now_ns());
@@ -208,7 +212,7 @@ impl Member {
         crate::patience::within(pause, promised).await;
     }
 
-    /// The next heartbeat is due now.
+    /// Makes the next heartbeat due now.
     fn stir(&self) {
         let pause = self.pause.borrow_mut().take();
         if let Some(pause) = pause {
@@ -216,7 +220,7 @@ impl Member {
         }
     }
 
-    /// Asks to be given leaderships, and waits until it may have them.
+    /// Requests to be unfenced, and waits until the broker is unfenced and caught up.
     pub(crate) async fn serve(&self) -> Result<(), ControllerError> {
         let may_serve = || !self.heard.borrow().is_fenced && self.heard.borrow().is_caught_up;
         self.wish_until(Wish::Serving, may_serve).await
@@ -230,7 +234,7 @@ impl Member {
             if host().now_ns() > deadline_ns {
                 let cause = self.health.failure().or_else(|| self.observer.delay());
                 let refusal = match wish {
-                    Wish::Fenced => "the controller does not take back the leaderships of the previous run",
+                    Wish::Fenced => "the controller has not revoked the leaderships of the previous run",
                     _ => "the controller keeps it fenced",
                 };
                 return Err(self.timed_out(cause.as_deref().unwrap_or(refusal)));
@@ -244,7 +248,8 @@ impl Member {
         self.wish.get() == Wish::ShutDown && self.heard.borrow().should_shut_down
     }
 
-    /// Hands over what this broker leads, for as long as there is patience.
+    /// Performs a controlled shutdown: waits up to `timeout` for the controller to move this broker's
+    /// leaderships.
     pub(crate) async fn hand_over(&self, patience: Duration) {
         if !self.rules.hands_over || self.heard.borrow().is_fenced {
             return;
@@ -254,7 +259,7 @@ impl Member {
         let deadline_ns = host().now_ns() + patience.as_nanos() as u64;
         while !self.may_go() {
             if host().now_ns() >= deadline_ns {
-                tracing::warn!("the cluster has not taken over all that is led here; stopping all the same");
+                tracing::warn!("controlled shutdown timed out before all leaderships were moved; stopping all the same");
                 return;
             }
             host().sleep(HASTE).await;
@@ -265,7 +270,7 @@ impl Member {
         self.observer.close().await
     }
 
-    /// A data directory has failed.
+    /// Reports failed log directories with an immediate heartbeat.
     fn lose_dirs(&self, dirs: &[Uuid]) {
         self.offline_dirs.borrow_mut().extend(dirs);
         self.stir();
@@ -273,14 +278,14 @@ impl Member {
 }
 
 impl Shard {
-    /// This broker has registered.
+    /// Installs the cluster membership after this broker has registered.
     pub(crate) fn take_membership(self: &Rc<Self>, member: Rc<Member>) {
         *self.member.borrow_mut() = Some(member);
         self.is_in_office.set(true);
         self.allocate_producer_ids();
     }
 
-    /// Core 0 of a member.
+    /// Returns the cluster membership. It exists only on core 0, and only with remote controllers.
     pub(crate) fn member(&self) -> Option<Rc<Member>> {
         self.member.borrow().clone()
     }

@@ -1,4 +1,5 @@
-//! Logs that are to lie in another data directory: one after the other on each core, each as `partition::moving` says.
+//! Moves logs to another log directory (AlterReplicaLogDirs) by building a future replica there. Each core
+//! moves one log at a time, by the steps described in the `partition` module.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -26,21 +27,22 @@ use crate::partition::home::Home;
 use crate::partition::moving::Move;
 use crate::promise::promise;
 
-/// Until a group that is being read can be asked again, or a catalogue is written.
+/// How often to check whether the catalogue has been written.
 const PATIENCE: Duration = Duration::from_millis(5);
 
 type Wanted = (PartitionId, Rc<Partition>, Rc<Move>);
 
-/// Moves of this core.
+/// This core's log moves.
 #[derive(Default)]
 pub(crate) struct Moves {
-    /// One for each partition at most.
+    /// The queued moves, at most one per partition.
     wanted: RefCell<VecDeque<Wanted>>,
     is_at_work: Cell<bool>,
 }
 
 impl Shard {
-    /// Has a partition of this core moved to a directory. Answers when it is going to be tried, not when it is there.
+    /// Queues a partition of this core for a move to another log directory. Returns before the move is
+    /// attempted.
     pub(crate) fn move_to(self: &Rc<Self>, id: PartitionId, to: &Rc<Home>) -> Result<(), ErrorCode> {
         let partition = self.partition(id)?;
         let mut lies_there = partition.is_at(to);
@@ -64,13 +66,13 @@ impl Shard {
         Ok(())
     }
 
-    /// At a start: goes on with the moves that the last stop ended.
+    /// At startup, resumes the moves that the last shutdown interrupted.
     pub(crate) async fn resume_moves(self: Rc<Self>) {
         for home in self.homes.iter().filter(|home| home.place.is_log_dir) {
             let listing = match list_partitions(&*home.disk).await {
                 Ok(listing) => listing,
                 Err(error) => {
-                    tracing::warn!(%error, "data directory cannot be listed");
+                    tracing::warn!(%error, "failed to list the data directory; its interrupted log moves are not resumed");
                     continue;
                 }
             };
@@ -79,7 +81,7 @@ impl Shard {
                     && let Ok(id) = self.partition_id(&folder.topic, folder.partition)
                     && self.owner(id) == self.core
                 {
-                    // If it is offline, that was said.
+                    // If the partition is offline, that has already been logged.
                     let _ = self.move_to(id, home);
                 }
             }
@@ -92,11 +94,11 @@ impl Shard {
             let Some((id, partition, it)) = next.filter(|_| !self.is_closing()) else { break };
             let (log, to) = (partition.dir(), it.to.place.path.display());
             match self.carry(id, &partition, &it).await {
-                Ok(()) => tracing::info!(partition = %log, %to, "log has moved"),
+                Ok(()) => tracing::info!(partition = %log, %to, "log has moved to another data directory"),
                 Err(error) if it.is_called_off() => {
-                    tracing::info!(partition = %log, %to, %error, "log stays")
+                    tracing::info!(partition = %log, %to, %error, "move was canceled; the log stays in its data directory")
                 }
-                Err(error) => tracing::error!(partition = %log, %to, %error, "log cannot be moved; it stays"),
+                Err(error) => tracing::error!(partition = %log, %to, %error, "log cannot be moved; it stays in its data directory"),
             }
             partition.move_is_over(&it);
         }
@@ -115,12 +117,12 @@ impl Shard {
         let copy = match partition.copy(it).await {
             Ok(copy) => copy,
             Err(error) => {
-                // What is left of it the next start finds.
+                // If this fails, the next startup finds the rest of the future replica.
                 let _ = partition.discard(it).await;
                 return Err(error);
             }
         };
-        // Somebody waits from here on.
+        // Clients wait from here on, so continue in a task of higher priority.
         let (promise, promised) = promise();
         let (shard, partition, it) = (self.clone(), partition.clone(), it.clone());
         let changing = async move {
@@ -166,14 +168,14 @@ impl Shard {
                 Err(error)
             }
             Err(Failed { error, is_lost: true }) => {
-                tracing::error!(partition = %partition.dir(), %error, "the partition is offline until the next start");
+                tracing::error!(partition = %partition.dir(), %error, "failed to switch to the future replica; the partition is offline until the next start");
                 partition.stay_away(&error);
                 Err(error)
             }
         }
     }
 
-    /// With the log closed: all that makes the copy the log.
+    /// With the log closed, performs all steps that make the future replica the current log.
     async fn settle_in(
         self: &Rc<Self>,
         id: PartitionId,
@@ -193,7 +195,8 @@ impl Shard {
         };
         it.to.know(entry.clone());
         if entry.segments.first().is_some_and(|first| entry.log_start_offset > first.base_offset) {
-            // Order: deleted records stay deleted, whoever opens the copy.
+            // Order: save the log start offset first, so that deleted records stay deleted when the future
+            // replica is opened.
             self.until_noted(&it.to).await;
         }
         it.decide();
@@ -207,7 +210,7 @@ impl Shard {
             None => Ok(()),
             Some(failed) if failed.is_lost => Err(failed),
             Some(Failed { error, .. }) => {
-                // Order: one of both, before anything is appended.
+                // Order: at least one of these two must succeed before anything is appended.
                 let is_away = partition.discard(it).await.is_ok();
                 let is_said = self.say_place(id, partition, old).await.is_ok();
                 Err(Failed { error, is_lost: !is_away && !is_said })
@@ -215,9 +218,9 @@ impl Shard {
         }
     }
 
-    /// Waits until the files of a directory say what is known of its logs.
+    /// Waits until a log directory's catalogue and checkpoint files are up to date.
     async fn until_noted(&self, home: &Home) {
-        // One round may have begun before.
+        // Wait for two rounds, because one may have started before the change.
         for _ in 0..2 {
             let rounds = self.checkpoints.get();
             home.changed.set(true);
@@ -228,7 +231,7 @@ impl Shard {
         }
     }
 
-    /// Has the metadata say where the log is.
+    /// Assigns the replica to `directory` in the metadata.
     async fn say_place(
         self: &Rc<Self>,
         id: PartitionId,
@@ -251,19 +254,19 @@ impl Shard {
         };
         let deciding = self.decide_for(partition, Command::AssignReplicasToDirs(request));
         let Reply::AssignReplicasToDirs(reply) = deciding.await? else {
-            unreachable!("an assignment answers an assignment")
+            unreachable!("unexpected reply to AssignReplicasToDirs")
         };
         let partitions = reply.directories.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions);
         let mut codes = partitions.map(|it| it.error_code).chain([reply.error_code]);
         codes.find(|code| *code != 0).map_or(Ok(()), |code| {
-            Err(Error::Fenced(format!("the metadata does not say where it is: {}", ErrorCode(code))))
+            Err(Error::Fenced(format!("the controller rejected the replica's directory assignment: {}", ErrorCode(code))))
         })
     }
 }
 
-/// Why a log does not change places.
+/// Why the future replica could not replace the log.
 struct Failed {
     error: Error,
-    /// Nobody can say which folder counts.
+    /// It is unknown which of the two directories holds the current log.
     is_lost: bool,
 }

@@ -1,6 +1,6 @@
-//! Kafka: a replica has its directory from its assignment on, and operators look for it there. So a member creates
-//! it without waiting for the first append: in the background, one at a time on each core. If that fails, the first
-//! append creates it.
+//! Creates the directories of new replicas. Kafka: a replica has a directory as soon as it is assigned, and
+//! operators look for it. So a cluster member creates it without waiting for the first append, in the
+//! background and one at a time per core. If that fails, the first append creates it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -20,7 +20,7 @@ pub(super) struct NewReplicas {
 }
 
 impl NewReplicas {
-    /// A record that may assign a replica to this broker was just applied.
+    /// Queues the replica if the record that was just applied assigns one to this core.
     pub(super) fn note(&self, shard: &Rc<Shard>, record: &MetadataRecord) {
         let (topic, index) = match record {
             MetadataRecord::Partition(it) => (it.topic_id, it.partition_id),
@@ -45,7 +45,7 @@ impl NewReplicas {
 
 async fn create_directories(shard: Rc<Shard>) {
     while let Some(id) = shard.new_replicas.next().filter(|_| !shard.is_closing()) {
-        // It may have been deleted or moved away meanwhile.
+        // The partition may have been deleted or reassigned meanwhile.
         let Ok(partition) = shard.partition(id) else { continue };
         if partition.home().is_full.get() {
             continue;
@@ -54,7 +54,7 @@ async fn create_directories(shard: Rc<Shard>) {
         if let Err(error) = log.create_directory().await {
             tracing::debug!(partition = %partition.dir(), %error, "failed to create a new replica's directory");
         }
-        // An append may have left work while the log was busy.
+        // An append may have left maintenance work while the log was busy.
         partition.upkeep(&log);
         host().breathe().await;
     }

@@ -1,4 +1,4 @@
-//! Offsets that are to be committed, seen with what this core knows of their topics, and what their readers may do.
+//! Validates offsets to be committed against the metadata image and the caller's permissions.
 
 use cluster::access::{Operation, Resource};
 use cluster::metadata::Image;
@@ -9,7 +9,7 @@ use protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, 
 
 use super::access::Rights;
 
-/// A topic's name and id, of which a client says one.
+/// Returns a topic's name and id, given the one that the client sent.
 fn found(
     image: &Image,
     rights: Rights<'_>,
@@ -21,14 +21,15 @@ fn found(
         false => (image.topics.by_name(&topic.name), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
     };
     let name = found.map_or(topic.name.as_str(), |found| &found.name);
-    // Kafka: that there is none of an id is no secret.
+    // Kafka: that a topic id is unknown is not a secret.
     if (found.is_some() || !by_id) && !rights.allow(Operation::Read, Resource::topic(name)) {
         return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
     }
     found.map(|found| (found.name.to_string(), found.id)).ok_or(error)
 }
 
-/// What of a topic the group is asked to keep; what is unknown or forbidden is answered here.
+/// Returns the part of a topic that the group coordinator should commit. Errors for unknown or unauthorized
+/// parts are added to `responses`.
 pub(crate) fn known(
     image: &Image,
     rights: Rights<'_>,
@@ -64,7 +65,7 @@ pub(crate) fn refused(topic: OffsetCommitRequestTopic, error: ErrorCode) -> Offs
     }
 }
 
-/// A topic that is there already gets the partitions too.
+/// Adds `topics` to a response, merging the partitions of a topic that is already in it.
 pub(crate) fn merge(into: &mut Vec<OffsetCommitResponseTopic>, topics: Vec<OffsetCommitResponseTopic>) {
     let refused = into.len();
     for topic in topics {

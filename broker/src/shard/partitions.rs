@@ -1,4 +1,5 @@
-//! The partitions this core leads: made when first asked for, dropped when their topic is deleted.
+//! Looks up the partitions that this core owns. A partition is created on first use and dropped when its
+//! topic is deleted.
 
 use std::rc::Rc;
 
@@ -21,12 +22,12 @@ use crate::partition::settings::TopicSettings;
 use crate::promise::{Promised, promise};
 
 impl Shard {
-    /// The core that owns a partition.
+    /// Returns the core that owns a partition.
     pub(crate) fn owner(&self, id: PartitionId) -> usize {
         super::placement::owner(id, self.cores)
     }
 
-    /// A partition by name, on whatever core.
+    /// Looks up a partition's id by topic name, whichever core owns it.
     pub(crate) fn partition_id(&self, topic: &str, index: i32) -> Result<PartitionId, ErrorCode> {
         let image = self.image.borrow();
         let found = image.topics.by_name(topic).filter(|topic| topic.partition(index).is_some());
@@ -35,18 +36,18 @@ impl Shard {
         })
     }
 
-    /// What the metadata says of a partition.
+    /// Returns a partition's state in the metadata image.
     pub(super) fn registered(&self, id: PartitionId) -> Option<Registered> {
         self.image.borrow().topics.by_id(id.topic)?.partition(id.index).cloned()
     }
 
-    /// The name of a partition's log, if the image has its topic.
+    /// Returns the identity of a partition's log, if the image has its topic.
     pub(crate) fn log_dir(&self, id: PartitionId) -> Option<LogDir> {
         let topic = self.image.borrow().topics.by_id(id.topic)?.name.to_string();
         Some(LogDir { topic, partition: id.index, topic_id: id.topic })
     }
 
-    /// A produced or fetched partition, as the request calls its topic.
+    /// Looks up a partition as Produce and Fetch identify it, by topic name or id.
     pub(crate) fn find(&self, topic: TopicKey<'_>, index: i32) -> Result<PartitionId, ErrorCode> {
         match topic {
             TopicKey::Name(name) => match std::str::from_utf8(name) {
@@ -62,7 +63,7 @@ impl Shard {
         }
     }
 
-    /// Whether only brokers write to a topic.
+    /// Whether a topic is internal, so that only brokers write to it.
     pub(crate) fn is_internal(&self, topic: TopicKey<'_>) -> bool {
         match topic {
             TopicKey::Name(name) => {
@@ -75,9 +76,9 @@ impl Shard {
         }
     }
 
-    /// A partition that this core owns, if the image has it.
+    /// Returns a partition that this core owns, creating it on first use if the image has it.
     pub(crate) fn partition(&self, id: PartitionId) -> Result<Rc<Partition>, ErrorCode> {
-        assert_eq!(self.owner(id), self.core, "asked on the core that owns it");
+        assert_eq!(self.owner(id), self.core, "a partition is accessed only on the core that owns it");
         if let Some(partition) = self.partitions.borrow().get(&id) {
             let is_offline = partition.home().is_offline.get();
             return if is_offline { Err(ErrorCode::KAFKA_STORAGE_ERROR) } else { Ok(partition.clone()) };
@@ -89,7 +90,8 @@ impl Shard {
 
     fn make(&self, id: PartitionId) -> Result<Partition, ErrorCode> {
         let image = self.image.borrow();
-        // Kafka: it was there when the request came, so whoever asked by id is told the same as by name.
+        // Kafka: the topic existed when the request arrived, so a lookup by id gets the same error as one by
+        // name.
         let topic = image.topics.by_id(id.topic).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
         let registered = topic.partition(id.index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
         let dir = LogDir { topic: topic.name.to_string(), partition: id.index, topic_id: id.topic };
@@ -111,7 +113,8 @@ impl Shard {
         Ok(partition)
     }
 
-    /// Kafka: what fails while it is served is offline. What a start did not find has no leader, and no more is said.
+    /// Returns the error for a replica whose log directory is unavailable. Kafka: a directory that failed at
+    /// runtime gives a storage error; a replica that startup did not find merely has no leader.
     fn why_away(&self, registered: &Registered) -> ErrorCode {
         let directory = registered.directory_of(self.config.node_id);
         let has_failed = self.homes.iter().any(|home| Some(home.directory_id.get()) == directory);
@@ -121,7 +124,7 @@ impl Shard {
         }
     }
 
-    /// How many partitions of this core nobody leads.
+    /// Counts this core's partitions that have no leader.
     pub(super) fn offline_partitions(&self) -> usize {
         let image = self.image.borrow();
         let indexes = image.topics.iter().flat_map(|topic| {
@@ -131,7 +134,7 @@ impl Shard {
         indexes.filter(|id| self.owner(*id) == self.core).count()
     }
 
-    /// Who leads a partition, for one who asked in vain here.
+    /// Returns a partition's current leader, for a client that sent its request to the wrong broker.
     pub(crate) fn leader(&self, topic: TopicKey<'_>, index: i32) -> Option<CurrentLeader> {
         let id = self.find(topic, index).ok()?;
         let image = self.image.borrow();
@@ -139,31 +142,32 @@ impl Shard {
         Some(CurrentLeader { leader_id: partition.leader, leader_epoch: partition.leader_epoch })
     }
 
-    /// The same for all partitions of a topic.
+    /// Returns the cached settings that all partitions of a topic share.
     pub(super) fn settings_of(&self, image: &Image, id: Uuid, name: &str) -> Rc<TopicSettings> {
         let mut known = self.topic_settings.borrow_mut();
         known.entry(id).or_insert_with(|| Rc::new(TopicSettings::of(image, &self.config, name))).clone()
     }
 
-    /// A topic's settings, if the image has it.
+    /// Returns a topic's settings, if the image has the topic.
     pub(crate) fn topic_settings(&self, id: Uuid) -> Option<Rc<TopicSettings>> {
         let image = self.image.borrow();
         let topic = image.topics.by_id(id)?;
         Some(self.settings_of(&image, id, &topic.name))
     }
 
-    /// As [`Shard::home_of`], of a partition that the image may have.
+    /// Like [`Shard::log_dir_of`], looking the partition up in the image.
     pub(crate) fn home(&self, id: PartitionId) -> Option<Rc<Home>> {
         let image = self.image.borrow();
         self.home_of(id, image.topics.by_id(id.topic)?.partition(id.index)?)
     }
 
-    /// Where a partition's log lies. None: in a directory that is not there.
+    /// Returns the log directory that stores a partition; `None` if that directory is missing or offline.
     pub(super) fn home_of(&self, id: PartitionId, registered: &Registered) -> Option<Rc<Home>> {
         let found = self.places.borrow().get(&id).copied();
         let directory = found.or_else(|| registered.directory_of(self.config.node_id))?;
         let home = match directory {
-            // Said where there is one directory, and by metadata that is too old to say more.
+            // These are used with a single log directory, and by metadata versions without directory
+            // assignments.
             directory::MIGRATING | directory::UNASSIGNED => {
                 let log_dirs = self.homes.iter().filter(|home| home.place.is_log_dir).count().max(1);
                 self.homes.get(id.index.unsigned_abs() as usize % log_dirs)
@@ -173,7 +177,8 @@ impl Shard {
         home.filter(|home| !home.is_offline.get()).cloned()
     }
 
-    /// The partitions of a topic that is about to be removed, opened or not: none of them is asked for any more.
+    /// Detaches all partitions, opened or not, of a topic that is about to be removed, so that no request
+    /// reaches them.
     pub(super) fn take_out(self: &Rc<Self>, topic: Uuid) -> Vec<Rc<Partition>> {
         let indexes: Vec<i32> = match self.image.borrow().topics.by_id(topic) {
             Some(topic) => topic.partitions().iter().map(|partition| partition.index).collect(),
@@ -186,7 +191,7 @@ impl Shard {
         taken
     }
 
-    /// None if its directory has failed or is gone.
+    /// Detaches one partition. Returns `None` if its log directory has failed or is gone.
     pub(super) fn take_out_one(&self, id: PartitionId) -> Option<Rc<Partition>> {
         let partition = self.partition(id);
         self.partitions.borrow_mut().remove(&id);
@@ -198,7 +203,7 @@ impl Shard {
         Some(partition)
     }
 
-    /// Deletes a partition that was taken out. Resolves when its folder is out of the way.
+    /// Deletes a detached partition. Resolves when its directory has been moved away.
     pub(super) fn delete(&self, partition: Rc<Partition>) -> Promised<()> {
         let (promise, promised) = promise();
         host().spawn(

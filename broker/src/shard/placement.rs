@@ -1,17 +1,17 @@
-//! Which core owns a partition: a pure function of its id and the number of cores, so that it is
-//! stable while the core count is, and no file or folder names a core.
+//! Which core owns a partition. This is a pure function of the partition's id and the number of cores, so it
+//! is stable while the core count is, and no file or directory name contains a core.
 
 use protocol::ids::Uuid;
 
-/// A partition by topic id, which unlike its name is never used again.
+/// Identifies a partition by its topic's id, which unlike the name is never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct PartitionId {
     pub(crate) topic: Uuid,
     pub(crate) index: i32,
 }
 
-/// Neighbouring partitions of a topic live on neighbouring cores: an even spread within each topic,
-/// and by the topic's random id an even spread of one-partition topics.
+/// Consecutive partitions of a topic go to consecutive cores. That spreads each topic evenly, and the random
+/// topic id spreads single-partition topics evenly.
 pub(crate) fn owner(id: PartitionId, cores: usize) -> usize {
     let [a, b, c, d, e, f, g, h, ..] = id.topic.0;
     let start = u64::from_be_bytes([a, b, c, d, e, f, g, h]);

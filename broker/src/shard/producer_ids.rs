@@ -1,5 +1,5 @@
-//! Producer ids: the controller gives out blocks, and core 0 hands out the ids for the whole broker. A member of a
-//! cluster keeps a block in stock, so that new producers can start while no controller is reachable.
+//! Producer ids. The controller allocates blocks, and core 0 hands out the ids for the entire broker. A
+//! cluster member keeps a spare block, so that new producers can start while no controller is reachable.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -18,11 +18,11 @@ use crate::log_limit::LogLimit;
 use crate::patience::before;
 use crate::promise::{Promise, promise};
 
-/// How long a producer waits for a block from another node before it is told to try again.
+/// How long a producer waits for a block from a remote controller before it gets a retriable error.
 const WAIT_NS: u64 = 500_000_000;
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Used on core 0 only.
+/// The allocated blocks of producer ids. Used only on core 0.
 #[derive(Default)]
 pub(crate) struct ProducerIds {
     blocks: RefCell<VecDeque<Range<i64>>>,
@@ -42,7 +42,7 @@ impl ProducerIds {
         self.blocks.borrow().iter().map(|block| block.end - block.start).sum()
     }
 
-    /// Takes the outcome of an allocation, and wakes the producers that wait for it.
+    /// Stores the outcome of an allocation and wakes the producers that wait for it.
     fn allocated(&self, block: Result<Range<i64>, ControllerError>) {
         let outcome = block.map(|block| self.blocks.borrow_mut().push_back(block));
         if let Err(error) = &outcome
@@ -58,7 +58,7 @@ impl ProducerIds {
 }
 
 impl Shard {
-    /// An id that no producer has had. Callable on any core.
+    /// Returns a producer id that has never been used. Callable on any core.
     pub(crate) async fn next_producer_id(self: &Rc<Self>) -> Result<i64, ControllerError> {
         self.on(0, |shard| Box::pin(shard.clone().take_producer_id())).await
     }
@@ -85,13 +85,14 @@ impl Shard {
         }
     }
 
-    /// Core 0: requests a block, unless that is in progress. A member keeps trying until it has one.
+    /// Core 0 only: requests a block unless a request is in flight. A cluster member retries until it gets
+    /// one.
     pub(super) fn allocate_producer_ids(self: &Rc<Self>) {
         if self.producer_ids.is_allocating.replace(true) {
             return;
         }
         let shard = self.clone();
-        // A task of its own: the client that asked first may go away.
+        // Spawn a separate task, because the client that triggered the request may disconnect.
         let allocating = async move {
             loop {
                 let block = shard.request_block().await;
@@ -112,7 +113,7 @@ impl Shard {
             AllocateProducerIds { broker_id: self.config.node_id, broker_epoch: self.broker_epoch() };
         match self.decide(Command::AllocateProducerIds(command)).await? {
             Reply::AllocateProducerIds(block) => Ok(block?),
-            other => unreachable!("ids were asked for, the answer is {other:?}"),
+            other => unreachable!("unexpected reply to AllocateProducerIds: {other:?}"),
         }
     }
 }

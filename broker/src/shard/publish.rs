@@ -1,5 +1,5 @@
-//! What core 0 decides becomes known to every core: each applies the same records, in the same order,
-//! to its own image. A command is answered when all have.
+//! Submits commands to the controller and publishes committed metadata to every core. Each core applies the
+//! same records in the same order to its own image, and a command completes when all cores have.
 
 use std::rc::Rc;
 
@@ -22,7 +22,8 @@ use crate::partition::decision::{Decision, topic_is_deleted};
 use crate::promise::{Promised, promise};
 
 impl Shard {
-    /// Makes this core 0's controller, tells it where partitions lie, and registers this broker.
+    /// Installs the local controller on core 0, reports the replicas' log directories to it, and registers
+    /// and unfences this broker.
     pub(crate) async fn take_office(
         self: &Rc<Self>,
         controller: Rc<Controller>,
@@ -31,7 +32,8 @@ impl Shard {
         new_leader_epochs: bool,
     ) -> Result<(), ControllerError> {
         *self.controller.borrow_mut() = Some(controller.clone());
-        // Order: the old registration knows the directories that are missing, the new one does not.
+        // Order: assign before registering. The old registration lists the missing directories, and the new
+        // one does not.
         self.assign_to_dirs(assignments).await?;
         let end_offset = controller.end_offset();
         controller.start_upkeep();
@@ -39,18 +41,19 @@ impl Shard {
         let registration = node.registration(incarnation, end_offset);
         let registering = self.decide(Command::RegisterBroker(registration));
         let Reply::RegisterBroker(registered) = registering.await? else {
-            unreachable!("a registration answers a registration")
+            unreachable!("unexpected reply to RegisterBroker")
         };
         let unfencing = Command::UnfenceBroker(node.unfence(registered?, new_leader_epochs));
         let Reply::UnfenceBroker(unfenced) = self.decide(unfencing).await? else {
-            unreachable!("unfencing answers unfencing")
+            unreachable!("unexpected reply to UnfenceBroker")
         };
         unfenced?;
         self.is_in_office.set(true);
         Ok(())
     }
 
-    /// Has it written down where partitions lie. Metadata that is too old to say it leaves it to `places`.
+    /// Records the replicas' log directories in the metadata. If the metadata version is too old for that,
+    /// they stay in `directory_overrides`.
     pub(crate) async fn assign_to_dirs(
         self: &Rc<Self>,
         mut assignments: Vec<Assignment>,
@@ -67,13 +70,13 @@ impl Shard {
             };
             let reply = self.decide(Command::AssignReplicasToDirs(request)).await?;
             let Reply::AssignReplicasToDirs(assigned) = reply else {
-                unreachable!("an assignment answers an assignment")
+                unreachable!("unexpected reply to AssignReplicasToDirs")
             };
             if assigned.error_code != 0 {
                 return Ok(());
             }
         }
-        // A member's image may not show them yet; it forgets each place when it does.
+        // A cluster member's image may not show the assignments yet; it clears each override when it does.
         if self.config.membership.is_some() {
             return Ok(());
         }
@@ -85,17 +88,17 @@ impl Shard {
         Ok(())
     }
 
-    /// Closes the metadata log.
+    /// Stops the local controller and closes the metadata log.
     pub(crate) async fn leave_office(&self) {
         let controller = self.controller.borrow_mut().take();
         let Some(controller) = controller else { return };
         if let Err(error) = controller.close().await {
-            tracing::error!(%error, "the metadata log cannot be closed; the next start recovers it");
+            tracing::error!(%error, "failed to close the metadata log; the next start recovers it");
         }
     }
 
-    /// Has a command decided. Callable on any core; the answer comes when every core knows, and what a removed topic
-    /// had is out of the way of a new one.
+    /// Has the controller decide a command. Callable on any core. Resolves when every core has applied the
+    /// records and the directories of removed topics are moved away.
     pub(crate) fn decide(
         self: &Rc<Self>,
         command: Command,
@@ -103,7 +106,7 @@ impl Shard {
         self.decide_within(command, None)
     }
 
-    /// As [`Shard::decide`], for who may not create and delete as many partitions as it likes.
+    /// Like [`Shard::decide`], subject to a client's controller mutation quota.
     pub(crate) fn decide_within(
         self: &Rc<Self>,
         command: Command,
@@ -111,7 +114,8 @@ impl Shard {
     ) -> LocalFuture<'static, Result<Reply, ControllerError>> {
         self.on(0, move |shard| {
             let (shard, (promise, promised)) = (shard.clone(), promise());
-            // A task of its own: whoever asked may go away or stand still, and the next command waits for this one.
+            // Spawn a separate task: the caller may be dropped or stall, and the next command waits for this
+            // one.
             host().spawn(
                 Class::Append,
                 Box::pin(async move { promise.fulfil(shard.decide_in_turn(command, mutator).await) }),
@@ -120,7 +124,7 @@ impl Shard {
         })
     }
 
-    /// How the metadata log stands. Callable on any core.
+    /// Returns the status of the metadata quorum. Callable on any core.
     pub(crate) fn quorum(self: &Rc<Self>) -> LocalFuture<'static, Result<Quorum, ControllerError>> {
         self.on(0, |shard| {
             let controller = shard.controller.borrow();
@@ -129,8 +133,9 @@ impl Shard {
         })
     }
 
-    /// As [`Shard::decide`], of a partition whose log nobody can use until this returns. If its topic is being deleted, this
-    /// does not wait for its turn, which would wait for the log.
+    /// Like [`Shard::decide`], for a partition whose log is unusable until this returns. If the topic is
+    /// being deleted, this does not wait for the controller's lock, whose holder would be waiting for the
+    /// log.
     pub(super) async fn decide_for(self: &Rc<Self>, partition: &Rc<Partition>, command: Command) -> Decision {
         if self.image.borrow().topics.by_id(partition.dir().topic_id).is_none() {
             return Err(topic_is_deleted());
@@ -154,7 +159,8 @@ impl Shard {
             return member.decide(command).await;
         }
         let controller = self.controller.borrow().clone().ok_or(ControllerError::Closed)?;
-        // Until all cores have followed: a topic made again must not meet folders that are on their way out.
+        // Hold the lock until all cores have applied the records, so that a recreated topic never finds
+        // directories that are being deleted.
         let _turn = controller.turn().await;
         let mut mutations = self.mutations(mutator.as_ref());
         let deciding = controller.decide(command, &mut mutations).await;
@@ -178,7 +184,7 @@ impl Shard {
         .await;
     }
 
-    /// As `publish`, of what an earlier run decided and did.
+    /// Like `publish`, for records whose effects an earlier run has already carried out.
     pub(crate) async fn publish_replayed(self: &Rc<Self>, replayed: Decided) {
         self.on_every_core(move |shard| {
             shard.kraft_version.set(replayed.kraft_version);
@@ -193,8 +199,8 @@ impl Shard {
         .await;
     }
 
-    /// Applies records to this core's image, and what they mean for its partitions. What to wait for until the folders
-    /// of removed ones are out of the way.
+    /// Applies records to this core's image and partitions. Returns futures that resolve when the directories
+    /// of removed partitions are moved away.
     fn apply(self: &Rc<Self>, decided: &Decided) -> Vec<Promised<()>> {
         self.kraft_version.set(decided.kraft_version);
         let (mut gone, mut changed) = (Vec::new(), Changed::default());
@@ -209,10 +215,10 @@ impl Shard {
         gone.into_iter().map(|partition| self.delete(partition)).collect()
     }
 
-    /// The partitions that are no more.
+    /// Applies one record to the image. Returns the partitions that it removes.
     fn apply_one(self: &Rc<Self>, record: &MetadataRecord, at: i64) -> Vec<Rc<Partition>> {
         self.reads.note_record(self, record);
-        // While the image still knows them.
+        // Detach the partitions while the image still has them.
         let gone = match record {
             MetadataRecord::RemoveTopic(removed) => {
                 let name = self.image.borrow().topics.by_id(removed.topic_id).map(|topic| topic.name.clone());
@@ -226,18 +232,18 @@ impl Shard {
         };
         if let Err(error) = self.image.borrow_mut().apply(record, at) {
             if self.config.membership.is_some() {
-                // Kafka: a fault to be seen, and the rest of the metadata goes on.
-                tracing::error!(%error, "the metadata has something that this version does not understand");
+                // Kafka: log the fault and continue with the rest of the metadata.
+                tracing::error!(%error, "failed to apply a metadata record that this version does not understand; skipping it");
                 return gone;
             }
-            // The controller applied the same record to the same image: this cannot go on.
-            panic!("metadata record at offset {}: {}", error.offset, error.reason);
+            // The controller applied the same record to an identical image, so the two have diverged.
+            panic!("failed to apply the metadata record at offset {}: {}", error.offset, error.reason);
         }
         gone
     }
 }
 
-/// Sorted ones, as Kafka's request has them.
+/// Groups sorted assignments by directory and topic, as AssignReplicasToDirs requires.
 pub(super) fn by_directory(assignments: &[Assignment]) -> Vec<DirectoryData> {
     let topic = |of: &[Assignment]| TopicData {
         topic_id: of[0].topic_id,

@@ -1,8 +1,9 @@
-//! What clients take of their quotas, and how long they have to wait for it.
+//! Client quotas: measures what clients use and computes their throttle times.
 //!
-//! A limit is for all connections of its holder together, and these lie on many cores. So every core counts everything: what its
-//! own connections take at once, and what others' take as soon as it matters, when those cores say so. Each can then tell on its
-//! own how long a client has to wait, and all come to the same.
+//! A quota covers all connections of its entity, and those are spread over the cores. So every core tracks
+//! the total usage: that of its own connections immediately, and that of other cores when they report a
+//! significant amount. Each core can then compute the throttle time locally, and all reach about the same
+//! result.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -20,43 +21,43 @@ use super::{Shard, here};
 use crate::config::quotas::Windows;
 use crate::metrics::quotas::{QuotaMetrics, Throttled};
 
-/// Holders that are measured at a time. Clients can make up ids, and those beyond go unmeasured. Users are not made up:
-/// they are measured in any case.
+/// The maximum number of metered entities. Clients can invent client ids, and those beyond the limit are not
+/// metered. Users cannot be invented and are always metered.
 const METERS_MAX: usize = 20_000;
-/// All other cores together may not know of this part of what can be taken at once.
+/// The fraction of a quota window's volume that all cores together may leave unreported.
 const UNTOLD_MAX: f64 = 0.05;
 
-/// One core's.
+/// One core's quota state.
 pub(crate) struct Quotas {
     windows: Windows,
     are_set: Cell<bool>,
-    /// Grows when something is set anew.
+    /// Incremented whenever a quota changes.
     version: Cell<u64>,
     meters: RefCell<BTreeMap<(QuotaType, Holder), Rc<Meter>>>,
-    /// Core 0, which decides what they are for.
+    /// The controller mutation buckets. Used only on core 0, which decides the mutations.
     buckets: RefCell<BTreeMap<Holder, TokenBucket>>,
     throttled: RefCell<QuotaMetrics>,
 }
 
-/// What a holder has taken.
+/// The usage of one quota entity.
 #[derive(Default)]
 struct Meter {
     rate: RefCell<Rate>,
-    /// On this core, and the others do not know.
+    /// Usage on this core that has not been reported to the other cores.
     untold: Cell<f64>,
 }
 
-/// How a connection stands with the quotas of its client.
+/// A connection's quota state.
 #[derive(Default)]
 pub(crate) struct Account {
-    /// None of its requests is handled until then.
+    /// No request of the connection is handled until this time.
     muted_until_ns: Cell<u64>,
-    /// Time of cores that was for it and is not counted yet.
+    /// CPU time spent on the connection that has not been counted against its quota yet.
     spent_ns: Cell<u64>,
     limits: RefCell<Option<Rc<Limits>>>,
 }
 
-/// What holds for a client, as long as nothing is set anew.
+/// The quotas that apply to a client, cached until a quota changes.
 struct Limits {
     version: u64,
     principal: Arc<Principal>,
@@ -64,7 +65,7 @@ struct Limits {
     by_type: [Option<(Limit, Rc<Meter>)>; 4],
 }
 
-/// Who creates or deletes partitions, if that is limited.
+/// A client's quota for creating and deleting partitions.
 #[derive(Clone, Debug)]
 pub(crate) struct Mutator {
     limit: Limit,
@@ -72,7 +73,7 @@ pub(crate) struct Mutator {
 }
 
 impl Account {
-    /// How long no request may be handled yet.
+    /// Returns how much longer the connection stays muted.
     pub(crate) fn muted_for(&self) -> Option<Duration> {
         let until_ns = self.muted_until_ns.get();
         let left_ns = if until_ns == 0 { 0 } else { until_ns.saturating_sub(host().now_ns()) };
@@ -94,7 +95,7 @@ impl Account {
         self.spent_ns.set(self.spent_ns.get() + time_ns);
     }
 
-    /// Time that no quota is for.
+    /// Discards the accumulated CPU time, for work that is exempt from quotas.
     pub(crate) fn forgive(&self) {
         self.spent_ns.set(0);
     }
@@ -112,7 +113,7 @@ impl Quotas {
         }
     }
 
-    /// Whether any client has a limit.
+    /// Whether any quota is configured.
     pub(crate) fn are_set(&self) -> bool {
         self.are_set.get()
     }
@@ -127,14 +128,14 @@ impl Quotas {
             .then(|| meters.entry(key).or_default().clone())
     }
 
-    /// What another core's clients took.
+    /// Adds usage that another core reported.
     fn hear(&self, of: QuotaType, holder: &Holder, amount: f64) {
         if let Some(meter) = self.meter(of, holder) {
             meter.rate.borrow_mut().count(amount, self.windows.clients, now());
         }
     }
 
-    /// What nobody took anything of for long.
+    /// Drops the meters and buckets that have been idle for long.
     pub(super) fn forget_idle(&self) {
         let (window, now) = (self.windows.clients, now());
         let is_used =
@@ -149,14 +150,14 @@ impl Quotas {
 }
 
 impl Shard {
-    /// Limits were set, changed or removed.
+    /// Reloads the quotas after they were set, changed or removed.
     pub(super) fn follow_quotas(&self) {
         let quotas = &self.quotas;
         quotas.are_set.set(quota::are_set(&self.image.borrow().security.quotas));
         quotas.version.set(quotas.version.get() + 1);
     }
 
-    /// Counts what a client takes. How long it has to wait, in milliseconds.
+    /// Records usage against a client's quota. Returns the throttle time in milliseconds.
     pub(crate) fn take_quota(&self, caller: &Caller, client_id: &[u8], of: QuotaType, amount: f64) -> i32 {
         let limits = self.limits(caller, client_id);
         let Some((limit, meter)) = &limits.by_type[of as usize] else { return 0 };
@@ -167,24 +168,24 @@ impl Shard {
             _ => rate.take(amount, limit.rate, window, now),
         };
         drop(rate);
-        // What is read is given only to who has not to wait.
+        // A throttled fetch returns no records, so it uses no quota.
         if of != QuotaType::Fetch || wait_ms == 0 {
             self.tell_others(of, limit, meter, amount);
         }
-        // Kafka: nobody waits longer for a core's time than a sample lasts.
+        // Kafka: the request quota never throttles for longer than one sample window.
         let wait_ms = if of == QuotaType::Request { wait_ms.min(window.sample_ms) } else { wait_ms };
         i32::try_from(wait_ms).unwrap_or(i32::MAX)
     }
 
-    /// Counts the time that cores have spent on a connection. How long its client has to wait.
+    /// Records the CPU time spent on a connection against its request quota. Returns the throttle time.
     pub(crate) fn take_time(&self, caller: &Caller, client_id: &[u8]) -> i32 {
-        // In percent of a second.
+        // The request quota is in percent of a second.
         let percent = caller.account.spent_ns.take() as f64 / 1e7;
         self.take_quota(caller, client_id, QuotaType::Request, percent)
     }
 
-    /// Counts what a client is about to be given to read, and the time that it took. If that is too much it gets nothing and
-    /// has to wait.
+    /// Records the bytes that a fetch is about to return, and its CPU time. Returns the throttle time; a
+    /// throttled fetch must return no records.
     pub(crate) fn take_fetched(&self, caller: &Caller, client_id: &[u8], bytes: usize) -> i32 {
         let time_ms = self.take_time(caller, client_id);
         let bytes_ms = self.take_quota(caller, client_id, QuotaType::Fetch, bytes as f64);
@@ -196,14 +197,15 @@ impl Shard {
         wait_ms
     }
 
-    /// Most bytes that a client may read at a time, or it would be too much for ever.
+    /// The most bytes that one fetch may return. A larger response would exceed the quota forever.
     pub(crate) fn fetch_bytes_max(&self, caller: &Caller, client_id: &[u8]) -> usize {
         let limits = self.limits(caller, client_id);
         let limit = limits.by_type[QuotaType::Fetch as usize].as_ref();
         limit.map_or(usize::MAX, |(limit, _)| self.quotas.windows.clients.volume(limit.rate) as usize)
     }
 
-    /// Who creates or deletes partitions, if that is limited. `is_strict`: this version knows an error for it.
+    /// Returns the client's controller mutation quota, if it has one. `is_strict` means that the request's
+    /// version supports the throttling error.
     pub(crate) fn mutator(&self, caller: &Caller, client_id: &[u8], is_strict: bool) -> Option<Mutator> {
         if !self.quotas.are_set() {
             return None;
@@ -213,7 +215,7 @@ impl Shard {
         Some(Mutator { limit: limit.clone(), is_strict })
     }
 
-    /// What is left to who asks for a change. Core 0 calls it when the change's turn has come.
+    /// Takes out the client's remaining mutation budget. Core 0 calls this just before deciding the command.
     pub(super) fn mutations(&self, mutator: Option<&Mutator>) -> Mutations {
         let Some(Mutator { limit, is_strict }) = mutator else { return Mutations::unlimited() };
         let (window, now) = (self.quotas.windows.mutations, now());
@@ -223,14 +225,14 @@ impl Shard {
         Mutations::limited(bucket, *is_strict)
     }
 
-    /// As it is left when the change is decided.
+    /// Stores the remaining mutation budget after the command is decided.
     pub(super) fn keep_mutations(&self, mutator: Option<Mutator>, mutations: Mutations) {
         if let (Some(mutator), Some(bucket)) = (mutator, mutations.into_bucket()) {
             self.quotas.buckets.borrow_mut().insert(mutator.limit.holder, bucket);
         }
     }
 
-    /// A client has to wait.
+    /// Counts a throttled request in the metrics.
     pub(crate) fn note_throttled(&self, caller: &Caller, client_id: &[u8], of: QuotaType, time_ms: i32) {
         let limits = self.limits(caller, client_id);
         let holder = limits.by_type[of as usize].as_ref().map(|(limit, _)| &limit.holder);
@@ -260,7 +262,7 @@ impl Shard {
         let by_type = QuotaType::ALL.map(|of| {
             let limit = quota::find(&image.security.quotas, of, &principal.name, &id)?;
             let meter = match of {
-                // Core 0 has their buckets.
+                // Mutations use token buckets on core 0 instead of meters.
                 QuotaType::ControllerMutation => Rc::default(),
                 _ => self.quotas.meter(of, &limit.holder)?,
             };
@@ -270,7 +272,7 @@ impl Shard {
         Limits { version: self.quotas.version.get(), principal, client_id, by_type }
     }
 
-    /// As soon as it matters.
+    /// Reports usage to the other cores once enough has accumulated to matter.
     fn tell_others(&self, of: QuotaType, limit: &Limit, meter: &Meter, amount: f64) {
         let untold = meter.untold.get() + amount;
         let untold_max = self.quotas.windows.clients.volume(limit.rate) * UNTOLD_MAX / self.cores as f64;

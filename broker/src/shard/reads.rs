@@ -1,8 +1,9 @@
 //! The fetch path between cores. The work of a fetch is proportional to what changed.
 //!
 //! A [`Fetcher`] is the partition set of a fetch session, or of a connection that fetches without one
-//! (`members.rs`). It has a link to each core that owns some of them (`links.rs`), and there a watch that is
-//! subscribed to them (`watch.rs`). A fetch sends changes down the links; watches report what is ready.
+//! (`partitions.rs`). It has a link to each core that owns some of its partitions (`links.rs`), and on that
+//! core a watch that is subscribed to them (`watch.rs`). A fetch sends its changes over the links, and the
+//! watches report the partitions that are ready.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -29,40 +30,41 @@ mod watch;
 
 pub(crate) use client::LeftWaiting;
 
-/// One core's ends of the links. The maps iterate in the same order in every simulated run.
+/// One core's endpoints of the links. The maps have a fixed seed, so simulated runs are repeatable.
 #[derive(Default)]
 pub(crate) struct Reads {
-    /// Of the watches on this core.
+    /// The command queues of the watches on this core.
     commands: RefCell<HashMap<FetcherId, Rc<Queue<Command>>, FixedState>>,
-    /// Of the fetchers on this core.
+    /// The inboxes of the fetchers on this core.
     inboxes: RefCell<HashMap<FetcherId, Rc<Inbox>, FixedState>>,
     next_id: Cell<u64>,
     metadata_version: Cell<u64>,
 }
 
-/// Reports for one fetcher.
+/// The watches' reports for one fetcher.
 #[derive(Default)]
 struct Inbox {
     reports: Queue<Report>,
-    /// The number of cores that the current fetch reads from; None between fetches.
+    /// The number of cores that the current fetch reads from; `None` between fetches.
     cores_in_use: Cell<Option<usize>>,
 }
 
 impl Reads {
-    /// Fetches in progress, each counted once per core that it reads from.
+    /// The number of fetches in progress, each counted once per core that it reads from.
     pub(crate) fn waiting(&self) -> usize {
         self.inboxes.borrow().values().filter_map(|inbox| inbox.cores_in_use.get()).sum()
     }
 
-    /// Changes with every record that can affect authorization, or where a partition is read.
+    /// A counter that changes with every metadata record that can affect authorization or where a partition
+    /// is read.
     pub(crate) fn metadata_version(&self) -> u64 {
         self.metadata_version.get()
     }
 
-    /// Call for each record that is applied to this core's image.
+    /// Call for each metadata record that is applied to this core's image.
     pub(super) fn note_record(&self, shard: &Shard, record: &MetadataRecord) {
         let changed = match record {
-            // A controller quorum writes the first twice a second.
+            // These affect no fetch, and a controller quorum writes a NoOp twice a second.
             MetadataRecord::NoOp(_) | MetadataRecord::ProducerIds(_) => return,
             MetadataRecord::Partition(it) => Some(PartitionId { topic: it.topic_id, index: it.partition_id }),
             MetadataRecord::PartitionChange(it) => {
@@ -80,7 +82,7 @@ impl Reads {
         }
     }
 
-    /// The core is closing: waiting fetches respond with what they have.
+    /// Wakes the waiting fetches during shutdown, so that they respond with what they have.
     pub(super) fn wake_all(&self) {
         self.inboxes.borrow().values().for_each(|inbox| inbox.reports.wake());
     }
@@ -90,14 +92,14 @@ impl Reads {
         Box::new(Fetcher::new(id, shard.cores))
     }
 
-    /// Also says whether it is new: then reports may have been lost.
+    /// Returns a fetcher's inbox and whether it is new, in which case reports may have been lost.
     fn inbox(&self, id: FetcherId) -> (Rc<Inbox>, bool) {
         let mut inboxes = self.inboxes.borrow_mut();
         let is_new = !inboxes.contains_key(&id);
         (inboxes.entry(id).or_default().clone(), is_new)
     }
 
-    /// The fetcher leaves this core.
+    /// Removes the inbox of a fetcher that leaves this core.
     fn detach(&self, id: FetcherId) {
         self.inboxes.borrow_mut().remove(&id);
     }
@@ -105,7 +107,7 @@ impl Reads {
     fn deliver_report(&self, id: FetcherId, mut report: Report) {
         let Some(inbox) = self.inboxes.borrow().get(&id).cloned() else { return };
         if inbox.cores_in_use.get().is_none() {
-            // No records are held between fetches: they may be deleted before the next one.
+            // No records are held between fetches, because they may be deleted before the next one.
             report.found = None;
         }
         inbox.reports.push(report);
@@ -150,10 +152,10 @@ fn send_report(shard: &Shard, core: usize, id: FetcherId, report: Report) {
     host().send(core, Box::new(move || here().reads.deliver_report(id, report)));
 }
 
-/// A fetcher outside the session cache. Dropping it releases its subscriptions on all cores.
+/// A fetcher that is outside the session cache. Dropping the lease releases its subscriptions on all cores.
 pub(crate) struct Lease {
     shard: Rc<Shard>,
-    /// None once it is back in the cache.
+    /// `None` once the fetcher is back in the cache.
     fetcher: Option<Box<Fetcher>>,
 }
 
@@ -166,7 +168,7 @@ impl Lease {
         Self { shard: shard.clone(), fetcher: Some(fetcher) }
     }
 
-    /// Takes a session's fetcher out of the cache on its `home` core, for one fetch.
+    /// Takes a session's fetcher out of the cache on `session_core`, for one fetch.
     pub(crate) async fn take(shard: &Rc<Shard>, home: usize, session_id: i32) -> Result<Self, ErrorCode> {
         if home == shard.core {
             return shard.sessions.borrow_mut().take(session_id).map(|fetcher| Self::of(shard, fetcher));
@@ -176,11 +178,11 @@ impl Lease {
             Box::pin(std::future::ready(taken.inspect(|fetcher| home.reads.detach(fetcher.id))))
         });
         let shard = shard.clone();
-        // A task of its own, so that the fetcher is released even if the fetch is dropped meanwhile.
+        // Spawn a separate task, so that the fetcher is released even if the fetch is dropped meanwhile.
         begun(async move { taking.await.map(|fetcher| Self::of(&shard, fetcher)) }).await
     }
 
-    /// Returns the fetcher to its session, or releases it if that was closed or evicted meanwhile.
+    /// Returns the fetcher to its session, or releases it if the session was closed or evicted meanwhile.
     pub(crate) async fn put_back(mut self, home: usize, session_id: i32) {
         let fetcher = self.fetcher.take().expect("a lease has its fetcher until it is put back");
         let id = fetcher.id;
@@ -210,7 +212,7 @@ impl Drop for Lease {
     }
 }
 
-/// Ends the watches of a fetcher whose session was closed or evicted, and with them its subscriptions.
+/// Stops the watches of a fetcher whose session was closed or evicted, which ends its subscriptions.
 pub(crate) fn release(shard: &Rc<Shard>, fetcher: Option<Box<Fetcher>>) {
     let Some(fetcher) = fetcher else { return };
     shard.reads.detach(fetcher.id);

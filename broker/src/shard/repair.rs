@@ -1,11 +1,13 @@
-//! A damaged copy of a partition that other brokers have, too, is made anew from theirs.
+//! Repairs a corrupt replica by replicating the partition again from other brokers.
 //!
-//! A copy that lacks something must never lead, whenever its broker dies. Kafka's controllers elect no replica in a directory that they
-//! do not know, so each step is written down there, as the directory in which the copy is said to lie:
+//! An incomplete replica must never become leader, even if its broker crashes during the repair. Kafka's
+//! controllers do not elect a replica in a directory that they do not know, so each step is recorded in the
+//! metadata as the replica's directory assignment:
 //!
-//! 1. One that nobody has. The copy leaves the replicas in sync. It is still as it was, and a start finds it.
-//! 2. Once another broker leads, [`directory::in_repair`]. The copy is thrown away and fetched anew; a start goes on with that.
-//! 3. Once it is in sync, its own.
+//! 1. A random directory id. The replica leaves the ISR. Its files are unchanged, and a restart finds them.
+//! 2. [`directory::in_repair`], once another broker leads. The log is discarded and fetched again; a restart
+//!    continues with that.
+//! 3. The real directory id, once the replica is back in the ISR.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -22,10 +24,10 @@ use crate::log_limit::FailureStreak;
 use crate::partition::Partition;
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// A controller is told again what the metadata does not say by then.
+/// How long to wait for the metadata to show an assignment before sending it again.
 const TELL_EVERY: Duration = Duration::from_millis(500);
 
-/// As far as there is somebody to get it from.
+/// Starts repairing a replica. The repair proceeds only once another broker can supply the records.
 pub(crate) fn repair(partition: Rc<Partition>) {
     if !partition.is_given_up.replace(true) {
         let id = PartitionId { topic: partition.dir().topic_id, index: partition.index };
@@ -36,7 +38,7 @@ pub(crate) fn repair(partition: Rc<Partition>) {
 }
 
 impl Shard {
-    /// If a copy was made anew and is in sync again, it may lead again.
+    /// Makes a repaired replica electable again if it is back in the ISR.
     pub(super) fn end_repair(
         self: &Rc<Self>,
         id: PartitionId,
@@ -65,7 +67,7 @@ struct Repair {
 impl Repair {
     async fn begin(&self) -> Option<()> {
         let (dir, node_id) = (self.partition.dir(), self.shard.config.node_id);
-        tracing::warn!(partition = %dir, "a damaged copy is given up; it is kept until another broker leads");
+        tracing::warn!(partition = %dir, "the replica is corrupt and is taken offline; its files are kept until another broker leads");
         if self.registered()?.directory_of(node_id) != Some(self.in_repair()) {
             self.assign(Uuid::from_random(Uuid::from_u64_pair(host().random(), host().random()).0)).await?;
         }
@@ -75,12 +77,12 @@ impl Repair {
         self.assign(self.in_repair()).await?;
         while let Err(error) = self.partition.begin_anew().await {
             if self.failures.failed(host().now_ns()).is_some() {
-                tracing::error!(partition = %dir, %error, "failed to remove the damaged replica; retrying");
+                tracing::error!(partition = %dir, %error, "failed to remove the corrupt replica; retrying");
             }
             host().sleep(TELL_EVERY).await;
             self.registered()?;
         }
-        tracing::warn!(partition = %dir, "a damaged copy is made anew from other brokers'");
+        tracing::warn!(partition = %dir, "discarded the corrupt replica; replicating it again from the leader");
         self.partition.is_given_up.set(false);
         self.shard.end_repair(self.id, &self.partition, &self.registered()?);
         Some(())
@@ -88,7 +90,8 @@ impl Repair {
 
     async fn end(self) {
         while self.registered().is_some_and(|it| self.is_back_in_sync(&it)) {
-            // The leader may have gone by a late fetch of the old copy.
+            // The leader may have added this replica to the ISR because of a late fetch from before the
+            // repair.
             if self.partition.has_caught_up() {
                 self.tell(self.partition.home().directory_id.get()).await;
             }
@@ -107,13 +110,14 @@ impl Repair {
         directory::in_repair(self.partition.home().directory_id.get())
     }
 
-    /// None: the copy is this broker's no more, or the broker stops.
+    /// Returns the partition's metadata; `None` if this broker no longer hosts the replica or is shutting
+    /// down.
     fn registered(&self) -> Option<Registered> {
         let is_here = Rc::ptr_eq(self.shard.partitions.borrow().get(&self.id)?, &self.partition);
         self.shard.registered(self.id).filter(|_| is_here && !self.shard.is_closing())
     }
 
-    /// Until the metadata says so.
+    /// Sends the assignment repeatedly until the metadata shows it.
     async fn assign(&self, directory: Uuid) -> Option<()> {
         while self.registered()?.directory_of(self.shard.config.node_id) != Some(directory) {
             self.tell(directory).await;

@@ -1,4 +1,4 @@
-//! Which partitions this core leads and which it follows, as the metadata has it.
+//! Makes this core's replicas leaders or followers according to the metadata.
 
 use std::rc::Rc;
 
@@ -11,7 +11,7 @@ use crate::config::groups::OFFSETS_TOPIC;
 use crate::config::transactions::TRANSACTIONS_TOPIC;
 use crate::partition::Partition;
 
-/// How partitions stand that this broker has.
+/// Counts of this broker's replicas by role and health.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ReplicaCounts {
     pub(super) led: usize,
@@ -21,7 +21,8 @@ pub(super) struct ReplicaCounts {
 }
 
 impl Shard {
-    /// The logs are there: this core takes up what it leads and follows.
+    /// Starts replication once the logs are available: every replica of this core becomes a leader or a
+    /// follower.
     pub(crate) fn begin_replicas(self: &Rc<Self>) {
         self.has_replicas.set(true);
         for id in self.own_replicas() {
@@ -29,7 +30,7 @@ impl Shard {
         }
     }
 
-    /// This broker's replicas that belong to this core.
+    /// Returns this broker's replicas that this core owns.
     pub(super) fn own_replicas(&self) -> Vec<PartitionId> {
         let image = self.image.borrow();
         let ids = image.topics.iter().flat_map(|topic| {
@@ -45,14 +46,15 @@ impl Shard {
         partition.is_some_and(|it| it.replicas.contains(&self.config.node_id))
     }
 
-    /// What a record that was just applied means for a partition here.
+    /// Updates the partition that a newly applied metadata record affects.
     pub(super) fn follow_record(self: &Rc<Self>, record: &MetadataRecord) {
         let id = match record {
             MetadataRecord::PartitionChange(it) => PartitionId { topic: it.topic_id, index: it.partition_id },
             MetadataRecord::Partition(it) if self.config.membership.is_some() => {
                 PartitionId { topic: it.topic_id, index: it.partition_id }
             }
-            // Kafka: a broker is fenced after it has left the replicas in sync, and until then it is waited for.
+            // Kafka: a broker is fenced after it has left the ISR, and until then the high watermark waits
+            // for it.
             MetadataRecord::BrokerRegistrationChange(_) if self.has_replicas.get() => {
                 return self.shrink_isrs();
             }
@@ -67,7 +69,7 @@ impl Shard {
             }
             return;
         }
-        // A partition that was asked for already has the epoch that the image says.
+        // On a single node, only update the leader epoch of a partition that is already in use.
         let partition = self.partitions.borrow().get(&id).cloned();
         if let Some((partition, registered)) = partition.zip(self.registered(id)) {
             partition.leader_epoch.set(registered.leader_epoch);
@@ -95,10 +97,10 @@ impl Shard {
                 partition.follow(&registered, node_id, &self.image, self.config.replication.lag_max_ms);
                 partition
             }
-            // One that is led is made when somebody first asks for it.
+            // A partition that this broker leads is created on first use.
             None if is_led && !self.is_coordinated(id) => return,
             None => {
-                // Otherwise its directory has failed, or is gone.
+                // This fails if the partition's log directory has failed or is gone.
                 let Ok(partition) = self.partition(id) else { return };
                 partition
             }
@@ -109,8 +111,8 @@ impl Shard {
         self.follow_coordinator(id, is_led);
     }
 
-    /// The replica of this core, opened or not, that a record takes off this broker. Before the record is applied,
-    /// while the image still says where it is stored.
+    /// Detaches the replica of this core, opened or not, that a record reassigns away from this broker. Call
+    /// before the record is applied, while the image still has the replica's directory.
     pub(super) fn take_out_reassigned(self: &Rc<Self>, record: &MetadataRecord) -> Option<Rc<Partition>> {
         let (topic, index, replicas) = match record {
             MetadataRecord::PartitionChange(it) => (it.topic_id, it.partition_id, it.replicas.as_ref()?),
@@ -123,13 +125,13 @@ impl Shard {
             return None;
         }
         let (dir, partition) = (self.log_dir(id)?, self.take_out_one(id));
-        tracing::info!(partition = %dir, "moved to other brokers; it is removed here");
+        tracing::info!(partition = %dir, "partition was moved to other brokers; deleting the local replica");
         self.follow_coordinator(id, false);
         self.homes.iter().for_each(|home| home.discard(&dir));
         partition
     }
 
-    /// Of this core's partitions.
+    /// Counts this core's replicas.
     pub(super) fn count_replicas(&self) -> ReplicaCounts {
         let mut counts = ReplicaCounts::default();
         let (image, node_id) = (self.image.borrow(), self.config.node_id);
@@ -155,7 +157,8 @@ impl Shard {
         counts
     }
 
-    /// Whom clients are told to be the controller. Kafka: where the controllers are nodes of their own, any broker, which then asks them.
+    /// The controller id to report to clients. Kafka: with dedicated controllers this is any broker, which
+    /// forwards requests to them.
     pub(crate) fn told_controller(&self) -> i32 {
         let node_id = self.config.node_id;
         if self.config.membership.is_none() {
@@ -169,7 +172,8 @@ impl Shard {
             .unwrap_or(NO_LEADER)
     }
 
-    /// Another broker with a copy in sync of what is led here, in a consumer's rack. None if this one is.
+    /// Returns the preferred read replica for a consumer in `rack`: another broker of the ISR in that rack.
+    /// `None` if this broker is in the rack itself or is not the leader.
     pub(crate) fn nearer(&self, id: PartitionId, rack: &str) -> Option<i32> {
         let image = self.image.borrow();
         let partition = image.topics.by_id(id.topic)?.partition(id.index)?;
@@ -191,7 +195,8 @@ impl Shard {
         topic.is_some_and(|topic| [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&&*topic.name))
     }
 
-    /// Groups and transactions live where their partition is led.
+    /// Loads or unloads the group or transaction coordinator of a partition, which runs on the partition's
+    /// leader.
     pub(super) fn follow_coordinator(self: &Rc<Self>, id: PartitionId, is_led: bool) {
         if !self.is_coordinated(id) {
             return;
@@ -203,7 +208,7 @@ impl Shard {
         match (is_led, is_groups) {
             (false, true) => self.groups.forget(|of| of == id),
             (false, false) => self.transactions.forget(|of| of == id),
-            // Order: read before somebody asks, for what is in them expires.
+            // Order: load before the first request, because the coordinator's state must expire on time.
             (true, true) => drop(self.coordinator::<Groups>(id)),
             (true, false) => drop(self.coordinator::<Transactions>(id)),
         }

@@ -1,7 +1,8 @@
-//! Retention: every `log.retention.check.interval.ms` each log of this core is held against its topic's limits.
+//! Retention: every `log.retention.check.interval.ms`, each log of this core is checked against its topic's
+//! limits.
 //!
-//! A log that nobody has opened is judged by what the catalogue says of it, and opened only if something has to go.
-//! The rules are `storage::retention`'s.
+//! A log that is not open is evaluated from its catalogue entry, and opened only if segments must be deleted.
+//! The retention rules are in `storage::retention`.
 
 use std::ops::Bound;
 use std::rc::Rc;
@@ -18,7 +19,7 @@ use storage::retention::due;
 use super::{PartitionId, Shard};
 use crate::partition::home::Home;
 
-/// Logs judged before others get their turn.
+/// How many logs are evaluated before yielding to other tasks.
 const LOGS_AT_ONCE: usize = 16;
 
 pub(super) fn start(shard: &Rc<Shard>) {
@@ -41,7 +42,7 @@ pub(super) fn start(shard: &Rc<Shard>) {
     );
 }
 
-/// Goes through the logs of a directory in the order of their folders.
+/// Applies retention to the logs of a log directory, in the order of their directory names.
 async fn check(shard: &Rc<Shard>, home: &Rc<Home>) {
     let mut folder = None;
     loop {
@@ -58,7 +59,8 @@ async fn check(shard: &Rc<Shard>, home: &Rc<Home>) {
     }
 }
 
-/// A replica whose files were removed while it is open would stay in the ISR until somebody reads it.
+/// Checks that the files of open replicas still exist. Otherwise a replica whose files were removed would
+/// stay in the ISR until it is read.
 async fn check_replica_files(shard: &Shard) {
     let replicas: Vec<_> = shard.partitions.borrow().values().filter(|it| !it.is_alone()).cloned().collect();
     for partition in replicas.iter().take_while(|_| !shard.is_closing()) {
@@ -71,7 +73,8 @@ async fn check_replica_files(shard: &Shard) {
     }
 }
 
-/// Which of the next few logs have something to let go, and the last folder that was looked at.
+/// Evaluates the next few logs after the given directory name. Returns those with segments to delete, and the
+/// last name checked.
 fn overdue_after(shard: &Shard, home: &Home, folder: Option<&str>) -> (Vec<PartitionId>, Option<String>) {
     let known = home.known.borrow();
     let from = folder.map_or(Bound::Unbounded, Bound::Excluded);
@@ -99,11 +102,12 @@ fn is_overdue(shard: &Shard, id: PartitionId, entry: &Entry) -> bool {
     due(&segments, start_offset, high_watermark, &settings.limits(), host().wall_ms()).segments > 0
 }
 
-/// After a stop that was not clean, a log may lie there that no catalogue tells of. Once it is open, one will.
+/// Opens the logs that are in no catalogue, which can happen after an unclean shutdown. Opening adds them to
+/// the catalogue.
 pub(super) async fn open_unknown(shard: &Rc<Shard>, home: &Rc<Home>) {
     let folders = match list_partitions(&*home.disk).await {
         Ok(listing) => listing.partitions,
-        Err(error) => return tracing::warn!(%error, "data directory cannot be listed"),
+        Err(error) => return tracing::warn!(%error, "failed to list the data directory; logs missing from its catalogue are not opened"),
     };
     for (name, folder) in folders {
         if home.known.borrow().contains_key(&name) {
@@ -116,7 +120,7 @@ pub(super) async fn open_unknown(shard: &Rc<Shard>, home: &Rc<Home>) {
         if let Ok(partition) = shard.partition(id)
             && partition.is_at(home)
         {
-            // If it cannot be opened, that was said.
+            // A failure to open has already been logged.
             let _ = partition.opened().await;
             host().breathe().await;
         }

@@ -1,4 +1,5 @@
-//! One piece of work per partition, each on the core that owns it; one message per core and request.
+//! Runs one piece of work per partition, each on the core that owns the partition, with one message per core
+//! and request.
 
 use std::rc::Rc;
 
@@ -6,13 +7,14 @@ use storage::disk::LocalFuture;
 
 use super::{PartitionId, Shard};
 
-/// What one piece of work runs. Its synchronous part is the ordered part. The futures of one core are awaited one after the
-/// other: what is to go on side by side, or to be timed, has begun before.
+/// The function to run for one partition. Its synchronous part is the ordered part. One core's futures are
+/// awaited sequentially, so anything that must run concurrently or be timed has to start in the synchronous
+/// part.
 pub(crate) type Work<W, R> = fn(&Rc<Shard>, PartitionId, W) -> LocalFuture<'static, R>;
 
 impl Shard {
-    /// Runs `run` for each partition on its owner. Results come in the order asked. Everything has
-    /// begun, in order, when this returns.
+    /// Runs `run` for each partition on its owner. Results are in input order. All work has been started or
+    /// sent, in order, when this returns.
     pub(crate) fn scatter<W, R>(
         self: &Rc<Self>,
         asked: Vec<(PartitionId, W)>,
@@ -34,7 +36,7 @@ impl Shard {
     }
 }
 
-/// One core's results with their places among those asked.
+/// One core's results, with their positions in the input.
 type Running<R> = LocalFuture<'static, Vec<(usize, R)>>;
 
 async fn gather<R>(count: usize, begun: Vec<Running<R>>) -> Vec<R> {

@@ -1,7 +1,7 @@
-//! Batches that were on their way behind one that has to be sent again are refused as that one was.
+//! After a batch fails with a retriable error, the batches that were in flight behind it get the same error.
 //!
-//! Kafka says that their sequence is out of order. To that librdkafka answers with a new epoch, under which it sends again whatever
-//! is not acknowledged, to all partitions: and what of it was in a log already is there twice.
+//! Kafka returns OUT_OF_ORDER_SEQUENCE_NUMBER for them. librdkafka reacts by bumping its epoch and resending
+//! every unacknowledged batch to all partitions, which duplicates those that were already in a log.
 
 use std::collections::BTreeMap;
 
@@ -11,21 +11,22 @@ use storage::producers::WINDOW;
 use super::PartitionId;
 use crate::partition::append::Outcome;
 
-/// Of one connection. Beyond it answers are Kafka's.
+/// The maximum number of partitions tracked per connection. Beyond it, responses are the same as Kafka's.
 const PARTITIONS_MAX: usize = 10_000;
 
-/// Partitions that refused a connection's last batch for a reason that passes. They go along when another core goes on with it.
+/// The partitions that rejected a connection's last batch with a retriable error. This state moves with the
+/// connection to another core.
 #[derive(Default)]
 pub(crate) struct Setbacks(BTreeMap<PartitionId, Setback>);
 
 struct Setback {
     error: ErrorCode,
-    /// Batches that may have been sent before the client knew.
+    /// How many more batches the client may have sent before it learned of the error.
     behind: usize,
 }
 
 impl Setbacks {
-    /// What the client is to hear. Asked in the order of its requests.
+    /// Returns the outcome to send to the client. Must be called in the order of the client's requests.
     pub(crate) fn told(&mut self, id: PartitionId, outcome: Outcome) -> Outcome {
         let setbacks = &mut self.0;
         match (outcome.error, setbacks.remove(&id)) {
@@ -42,7 +43,7 @@ impl Setbacks {
     }
 }
 
-/// Nothing is wrong with the batch.
+/// Whether the error is transient and not caused by the batch.
 fn passes(error: ErrorCode) -> bool {
     matches!(
         error,

@@ -1,12 +1,12 @@
-//! Vectors that are kept for reuse, for what each request needs briefly.
+//! A pool of vectors, for the short-lived allocations that every request needs.
 
 use std::cell::RefCell;
 
-/// With [`BYTES_MAX`], this bounds what is kept.
+/// Together with [`BYTES_MAX`], this bounds the pool's memory.
 const VECTORS_MAX: usize = 64;
 const BYTES_MAX: usize = 16 << 10;
 
-/// Empty vectors with capacity. One that is not given back is simply freed.
+/// A pool of empty vectors with capacity. A vector that is not returned is simply freed.
 pub(crate) struct Spares<T>(RefCell<Vec<Vec<T>>>);
 
 impl<T> Default for Spares<T> {

@@ -1,4 +1,5 @@
-//! Clients that push their metrics. Each lives on the core that its instance id says, for it may come by any.
+//! Client telemetry (KIP-714). A client's state is kept on a core chosen by its instance id, because its
+//! requests may arrive on any core.
 
 use std::rc::Rc;
 
@@ -17,7 +18,7 @@ use crate::promise::aside;
 use crate::telemetry;
 
 impl Shard {
-    /// What a client shall push.
+    /// Returns the metrics that a client should push (GetTelemetrySubscriptions).
     pub(crate) fn ask_for_metrics(
         self: &Rc<Self>,
         caller: &Caller,
@@ -55,7 +56,7 @@ impl Shard {
         })
     }
 
-    /// A connection has ended by which a client may have pushed.
+    /// Records the close of a connection over which a client may have pushed metrics.
     pub(crate) fn client_left(self: &Rc<Self>, caller: &Caller) {
         let (id, peer) = (caller.introduction.borrow().instance_id, caller.peer);
         if !id.is_zero() {
@@ -77,10 +78,10 @@ impl Shard {
         let all = image.configs.iter().filter(|(kind, ..)| *kind == ResourceKind::ClientMetrics);
         let read = |(_, subscription, set): (_, &str, &Overrides)| match Subscription::of(set) {
             Ok(read) => Some(read),
-            // Apache Kafka takes patterns that look ahead or back.
+            // Apache Kafka accepts patterns with lookahead or lookbehind, which are not supported here.
             Err(error) => {
                 if self.core == 0 {
-                    tracing::warn!(subscription, error = error.0, "no client is asked for these metrics");
+                    tracing::warn!(subscription, error = error.0, "invalid client metrics subscription; its metrics are not requested from any client");
                 }
                 None
             }

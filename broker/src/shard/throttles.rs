@@ -1,7 +1,9 @@
-//! `leader.replication.throttled.*` and `follower.replication.throttled.*`: copies that are made anew or moved take no more than an
-//! operator lets them. Those in sync are never held up.
+//! Replication throttling (`leader.replication.throttled.*` and `follower.replication.throttled.*`), which
+//! limits the bandwidth of replicas that are being rebuilt or reassigned. Replicas in the ISR are never
+//! throttled.
 //!
-//! A rate is the broker's, and one partition may have all of it. So each core counts everything, and hears of the others' by message.
+//! A rate applies to the entire broker, and one partition may use all of it. So each core counts all traffic,
+//! and receives the other cores' by message.
 
 use std::cell::Cell;
 
@@ -10,7 +12,7 @@ use reactor::host;
 
 use super::{PartitionId, Shard, here};
 
-/// What this broker is to a copy.
+/// This broker's role for a throttled replica.
 #[derive(Clone, Copy)]
 pub(crate) enum Side {
     Leader,
@@ -18,7 +20,7 @@ pub(crate) enum Side {
 }
 
 impl Side {
-    /// Of the broker, and of the topic.
+    /// Returns the names of the broker's rate config and of the topic's replica list config.
     fn settings(self) -> (&'static str, &'static str) {
         match self {
             Self::Leader => ("leader.replication.throttled.rate", "leader.replication.throttled.replicas"),
@@ -29,19 +31,20 @@ impl Side {
     }
 }
 
-/// Of one side.
+/// The token bucket of one side.
 #[derive(Default)]
 pub(super) struct Throttle {
-    /// What may be copied at once; less than nothing after more was.
+    /// The bytes that may be replicated right now; negative after an overshoot.
     credit_bytes: Cell<f64>,
     since_ns: Cell<u64>,
 }
 
-/// A fetch that brings nothing takes half a second, which is not to be lost.
+/// How many seconds of credit may accumulate. An empty fetch takes half a second, whose credit must not be
+/// lost.
 const SAVED_SECONDS_MAX: f64 = 1.0;
 
 impl Throttle {
-    /// What is left after so many bytes, at so many a second.
+    /// Refills the bucket at `rate` bytes per second, subtracts `bytes` and returns the remaining credit.
     fn take(&self, bytes: usize, rate: f64) -> f64 {
         let now_ns = host().now_ns();
         let passed_s = now_ns.saturating_sub(self.since_ns.replace(now_ns)) as f64 / 1e9;
@@ -52,12 +55,12 @@ impl Throttle {
 }
 
 impl Shard {
-    /// Whether a broker's copy has to wait for its next records.
+    /// Whether the replica on broker `follower` has to wait for its next records.
     pub(crate) fn is_throttled(&self, side: Side, id: PartitionId, follower: i32) -> bool {
         self.rate(side, id, follower).is_some_and(|rate| self.throttles[side as usize].take(0, rate) <= 0.0)
     }
 
-    /// So much was copied.
+    /// Counts replicated bytes against the throttle, on every core.
     pub(crate) fn count_throttled(&self, side: Side, id: PartitionId, follower: i32, bytes: usize) {
         let Some(rate) = (bytes > 0).then(|| self.rate(side, id, follower)).flatten() else { return };
         self.throttles[side as usize].take(bytes, rate);
@@ -66,7 +69,7 @@ impl Shard {
         }
     }
 
-    /// Bytes a second, if the copy is held to any.
+    /// Returns the rate in bytes per second, if the replica is throttled.
     fn rate(&self, side: Side, id: PartitionId, follower: i32) -> Option<f64> {
         let (image, (rate, replicas)) = (self.image.borrow(), side.settings());
         let topic = image.topics.by_id(id.topic)?;

@@ -1,11 +1,11 @@
-//! How long a core works for somebody. Waiting is not work.
+//! Measures the time that a core spends polling a future, excluding the time that the future waits.
 
 use std::future::poll_fn;
 use std::pin::pin;
 
 use reactor::host;
 
-/// What a future gives. `spent` hears, each time it gets on, how many nanoseconds that took.
+/// Runs a future, and calls `spent` after each poll with the nanoseconds that the poll took.
 pub(crate) async fn timed<T>(future: impl Future<Output = T>, spent: impl Fn(u64)) -> T {
     let mut future = pin!(future);
     poll_fn(|context| {

@@ -1,4 +1,4 @@
-//! Delegation tokens, as this core answers for them: who may ask for them, and who comes with one.
+//! Delegation tokens: which callers may request them, and authentication with a token.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -19,11 +19,13 @@ use crate::security::exchange::Shown;
 use crate::security::scram::{Credential, Hash};
 use crate::security::token::{credential, proof};
 
-/// By token and mechanism: each takes a while to work out, and logins come in crowds.
+/// SCRAM credentials cached by token and mechanism, because they are expensive to derive and clients
+/// authenticate in bursts.
 pub(crate) type TokenCredentials = RefCell<HashMap<(String, Hash), Credential>>;
 
 impl Shard {
-    /// What holds for tokens, if the caller may ask for any. Kafka: who has not shown who it is may not, nor who came with one.
+    /// Returns the token settings if the caller may make token requests. Kafka: anonymous callers and those
+    /// authenticated by a token may not.
     pub(crate) fn tokens(&self, caller: &Caller) -> Result<&DelegationTokens, ErrorCode> {
         let identity = caller.identity.borrow();
         if identity.by_token || identity.principal.is_anonymous() {
@@ -32,19 +34,19 @@ impl Shard {
         self.config.delegation_tokens.as_ref().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)
     }
 
-    /// The id of the token that somebody has a proof of.
+    /// Returns the id of the token whose HMAC the caller presents.
     pub(crate) fn proved_token(&self, rules: &DelegationTokens, shown: &Bytes) -> Option<String> {
         let image = self.image.borrow();
         let is_it = |id: &&String| bool::from(proof(&rules.secret, id).ct_eq(shown));
         image.security.tokens.keys().find(is_it).cloned()
     }
 
-    /// Whom a token speaks for, if it lives.
+    /// Returns the identity and the SCRAM credential of a token, unless it has expired.
     pub(super) fn token_login(&self, id: &str, hash: Hash) -> Option<(Shown, Credential)> {
         let rules = self.config.delegation_tokens.as_ref()?;
         let image = self.image.borrow();
         let token = image.security.tokens.get(id).filter(|token| ends_ms(token) > host().wall_ms())?;
-        // A login yields a user: a token of `Group:admin` must not become `User:admin`.
+        // Authentication always yields a user, so a token of `Group:admin` must not become `User:admin`.
         let owner = token.owner.parse::<Principal>().ok().filter(|owner| &*owner.kind == "User")?;
         let mut known = self.token_credentials.borrow_mut();
         let key = (id.to_owned(), hash);
@@ -56,14 +58,14 @@ impl Shard {
         Some((shown, known[&key].clone()))
     }
 
-    /// Core 0, where the cluster's only controller is: forgets tokens that have ended.
+    /// Core 0 of a single node: removes expired tokens.
     pub(crate) async fn forget_tokens(self: &Rc<Self>) {
         let now_ms = host().wall_ms();
         let has_ended = |it: &DelegationTokenRecord| ends_ms(it) < now_ms;
         if self.image.borrow().security.tokens.values().any(has_ended)
             && let Err(error) = self.decide(Command::RemoveExpiredTokens(now_ms)).await
         {
-            tracing::warn!(%error, "delegation tokens that have ended are not removed yet");
+            tracing::warn!(%error, "failed to remove expired delegation tokens; retrying later");
         }
     }
 }

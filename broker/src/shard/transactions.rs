@@ -1,4 +1,5 @@
-//! Transactions: each lives where its partition of `__transaction_state` does, and has markers written where its records are.
+//! Transaction coordinators. Each transaction is coordinated on the core that owns its partition of
+//! `__transaction_state`, and its markers are written on the cores that own its data partitions.
 
 use std::future::ready;
 use std::rc::Rc;
@@ -48,7 +49,8 @@ impl Coordinated for Transactions {
     }
 }
 
-/// On the partition's core. Offsets that were committed with the records count from now on.
+/// Writes a transaction marker, on the partition's core. In `__consumer_offsets` it also completes the
+/// transaction's offset commits.
 pub(crate) fn end_transaction(
     shard: &Rc<Shard>,
     id: PartitionId,
@@ -70,7 +72,7 @@ pub(crate) fn end_transaction(
     let shard = shard.clone();
     Box::pin(async move {
         let written = written.await;
-        // A change of leader is routine.
+        // A leader change is routine and not worth logging.
         if let Some(error) = written.err().filter(|error| *error != ErrorCode::NOT_LEADER_OR_FOLLOWER) {
             shard.metrics.coordinators.markers_refused.add(1);
             shard.marker_health.refused(&partition.topic, id.index, &marker, error);
@@ -80,7 +82,7 @@ pub(crate) fn end_transaction(
 }
 
 impl Shard {
-    /// If the topic that is gone kept the transactions, they are too.
+    /// Unloads all transaction coordinators if the deleted topic is `__transaction_state`.
     pub(super) fn transactions_lose_topic(&self, name: &str) {
         if name == TRANSACTIONS_TOPIC {
             self.transactions.forget(|_| true);
@@ -103,11 +105,11 @@ impl Shard {
         }
         let Counts { ids, open, ending, tally } = counts;
         [
-            Value::gauge("transactional_ids", "Transactional ids that live on this core", ids as u64),
-            Value::gauge("transactions_open", "Transactions under way", open as u64),
+            Value::gauge("transactional_ids", "Transactional ids that this core coordinates", ids as u64),
+            Value::gauge("transactions_open", "Transactions in progress", open as u64),
             Value::gauge(
                 "transactions_ending",
-                "Transactions whose partitions hear of their end",
+                "Transactions whose markers are being written",
                 ending as u64,
             ),
             Value::count("transactions_committed", "Committed transactions", tally.committed),
@@ -119,13 +121,13 @@ impl Shard {
             ),
             Value::gauge(
                 "transaction_partitions_loading",
-                "Partitions of __transaction_state that are being read",
+                "Partitions of __transaction_state that are being loaded",
                 loading,
             ),
         ]
     }
 
-    /// A producer introduces itself under a transactional id.
+    /// Handles InitProducerId for a transactional id.
     pub(crate) async fn introduce(
         self: &Rc<Self>,
         mut request: InitProducerId,
@@ -136,12 +138,12 @@ impl Shard {
             match self.ask::<Transactions>(&request.id, question).await? {
                 Reply::InitProducerId(outcome) => return outcome,
                 Reply::NeedsProducerId => request.fresh_producer_id = Some(self.fresh_producer_id().await?),
-                other => unreachable!("a producer introduced itself, the answer is {other:?}"),
+                other => unreachable!("unexpected reply to InitProducerId: {other:?}"),
             }
         }
     }
 
-    /// As whom the producer goes on.
+    /// Handles EndTxn. Returns the producer id and epoch that the producer continues with.
     pub(crate) async fn end_txn(self: &Rc<Self>, mut request: EndTxn) -> Result<ProducerEpoch, ErrorCode> {
         loop {
             let asked = request.clone();
@@ -149,14 +151,14 @@ impl Shard {
             match self.ask::<Transactions>(&request.id, question).await? {
                 Reply::EndTxn(outcome) => return outcome,
                 Reply::NeedsProducerId => request.fresh_producer_id = Some(self.fresh_producer_id().await?),
-                other => unreachable!("a transaction was to end, the answer is {other:?}"),
+                other => unreachable!("unexpected reply to EndTxn: {other:?}"),
             }
         }
     }
 
     async fn fresh_producer_id(self: &Rc<Self>) -> Result<i64, ErrorCode> {
         self.next_producer_id().await.map_err(|error| {
-            tracing::debug!(%error, "producer ids cannot be allocated");
+            tracing::debug!(%error, "failed to allocate a producer id");
             ErrorCode::COORDINATOR_NOT_AVAILABLE
         })
     }
@@ -166,17 +168,17 @@ impl Shard {
         let question = Box::new(move |ticket| Command::AddPartitions(ticket, request));
         match self.ask::<Transactions>(&id, question).await {
             Ok(Reply::AddPartitions(error)) | Err(error) => error,
-            Ok(other) => unreachable!("partitions were to be added, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected reply to AddPartitions: {other:?}"),
         }
     }
 
-    /// Whether partitions are part of the producer's transaction: one answer for each.
+    /// Verifies that partitions are part of the producer's transaction. Returns one error code per partition.
     pub(crate) async fn verify_partitions(self: &Rc<Self>, request: AddPartitions) -> Vec<ErrorCode> {
         let (id, count) = (request.id.clone(), request.partitions.len());
         let question = Box::new(move |ticket| Command::VerifyPartitions(ticket, request));
         match self.ask::<Transactions>(&id, question).await {
             Ok(Reply::VerifyPartitions(errors)) => errors,
-            Ok(other) => unreachable!("partitions were to be verified, the answer is {other:?}"),
+            Ok(other) => unreachable!("unexpected reply to VerifyPartitions: {other:?}"),
             Err(error) => vec![error; count],
         }
     }

@@ -1,8 +1,10 @@
-//! Whether the last run may have shown records that are gone now: it ran with `durability=written` and did not
-//! end well. Then leader epochs rise, and clients that read such records learn that history is another.
+//! Detects whether the last run may have served records that are now lost, because it ran with
+//! `durability=written` and did not shut down cleanly. In that case leader epochs are raised, so that clients
+//! that read such records detect the truncation.
 //!
-//! A marker file in the data directories says so, whatever the setting is by the next start. Earlier versions had it in the
-//! first one only, and the order may have changed.
+//! A marker file in the log directories records this, whatever the setting is at the next startup. All
+//! directories are checked, because earlier versions wrote it only to the first one and the order may have
+//! changed.
 
 use std::rc::Rc;
 
@@ -14,10 +16,10 @@ use storage::log::Durability;
 
 use crate::partition::home::Home;
 
-/// The file is empty.
+/// The size limit for reading the marker file, which is empty.
 const BYTES_MAX: usize = 4096;
 
-/// At start: whether a run left its marker behind.
+/// At startup, returns whether an earlier run left its marker behind.
 pub(crate) async fn left_behind(homes: &[Rc<Home>]) -> Result<bool, Error> {
     for home in homes {
         if is_marked(&*home.disk).await? {
@@ -27,7 +29,8 @@ pub(crate) async fn left_behind(homes: &[Rc<Home>]) -> Result<bool, Error> {
     Ok(false)
 }
 
-/// Once leader epochs have risen for what was left behind, and before anything is shown: this run's own marker.
+/// Sets or clears the marker for this run. Call after leader epochs were raised for a leftover marker, and
+/// before any record is served.
 pub(crate) async fn begin(homes: &[Rc<Home>]) -> Result<(), Error> {
     for home in homes {
         mark(&*home.disk, home.durability == Durability::Written).await?;
@@ -35,7 +38,7 @@ pub(crate) async fn begin(homes: &[Rc<Home>]) -> Result<(), Error> {
     Ok(())
 }
 
-/// At a clean stop: every log is closed, and so synced.
+/// Removes the marker at a clean shutdown, when every log is closed and therefore synced.
 pub(crate) async fn end(homes: &[Rc<Home>]) -> Result<(), Error> {
     for home in homes {
         mark(&*home.disk, false).await?;

@@ -1,6 +1,8 @@
-//! The first batch of a transaction in a partition waits until its coordinator knows of it: who ends the transaction must know whom to
-//! tell. Newer clients leave it to the broker to say so; older ones have said it themselves, and are only checked. Batches that the same
-//! producer sends to this core meanwhile follow it in their order, and one question is for all that are there. Nobody else waits.
+//! Transaction verification on the produce path. A transaction's first batch in a partition waits until the
+//! transaction coordinator knows the partition, because the coordinator must know where to write markers.
+//! Newer clients leave adding the partition to the broker; older ones have added it themselves and are only
+//! verified. Later batches of the same producer on this core queue behind it in order, and share one request
+//! to the coordinator. Other producers do not wait.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -20,12 +22,12 @@ use crate::partition::append::{Appending, Outcome, Produced};
 use crate::partition::{Partition, error_code};
 use crate::promise::{Promise, promise};
 
-/// First version of Produce whose clients leave it to the broker to add partitions.
+/// The first Produce version whose clients leave adding partitions to the broker.
 const ADDS_FROM: i16 = 12;
-/// First version of Produce whose clients know that a transaction may have to be aborted.
+/// The first Produce version whose clients understand TRANSACTION_ABORTABLE.
 const ABORTABLE_FROM: i16 = 11;
 
-/// A batch of a transaction.
+/// A batch that is part of a transaction.
 pub(crate) struct TransactionalBatch {
     pub(crate) produced: Produced,
     pub(crate) transactional_id: Arc<str>,
@@ -33,18 +35,18 @@ pub(crate) struct TransactionalBatch {
 }
 
 impl TransactionalBatch {
-    /// Whether one question to a coordinator does for both.
+    /// Whether one request to the coordinator can cover both batches.
     fn goes_with(&self, other: &Self) -> bool {
         (self.producer, self.produced.version) == (other.producer, other.produced.version)
             && self.transactional_id == other.transactional_id
     }
 }
 
-/// Batches of producers whose first one waits, by producer.
+/// The batches that wait for verification, by producer id.
 #[derive(Default)]
 pub(crate) struct Verifying {
     queues: RefCell<HashMap<i64, VecDeque<Queued>>>,
-    /// Those who ask a coordinator, by producer.
+    /// The watches of requests in flight to a coordinator, by producer id.
     watches: RefCell<HashMap<i64, Vec<Rc<Watched>>>>,
 }
 
@@ -55,14 +57,14 @@ struct Queued {
     appended: Promise<Appending>,
 }
 
-/// Notes whether a producer's transaction ends in one of some partitions, for as long as it is held.
+/// While held, detects whether a producer's transaction ends in any of a set of partitions.
 pub(crate) struct Watch<'a> {
     verifying: &'a Verifying,
     watched: Rc<Watched>,
 }
 
 struct Watched {
-    /// In order.
+    /// Sorted, for binary search.
     partitions: Vec<PartitionId>,
     producer: ProducerEpoch,
     has_ended: Cell<bool>,
@@ -96,14 +98,16 @@ impl Drop for Watch<'_> {
 }
 
 impl Verifying {
-    /// The end of an earlier epoch's transaction concerns nobody; mostly it is what the coordinator waited for.
+    /// Records that a transaction ended in a partition. The end of an earlier epoch's transaction is ignored;
+    /// usually the coordinator was waiting for it.
     pub(super) fn note_end(&self, id: PartitionId, ended: ProducerEpoch) {
         let watches = self.watches.borrow();
         let of_producer = watches.get(&ended.producer_id).into_iter().flatten();
         of_producer.filter(|it| it.producer.epoch <= ended.epoch).for_each(|it| it.note_end(id));
     }
 
-    /// Under another leader any transaction may end, and its marker comes here unseen.
+    /// Treats all watched transactions in a partition as ended: under another leader any of them may end, and
+    /// its marker is replicated here unnoticed.
     pub(super) fn note_new_leader(&self, id: PartitionId) {
         self.watches.borrow().values().flatten().for_each(|it| it.note_end(id));
     }
@@ -115,7 +119,8 @@ impl Verifying {
         Watch { verifying: self, watched }
     }
 
-    /// The first of a producer's batches and those that go with it. None: its queue is no more.
+    /// Takes a producer's first queued batch and those that can be verified with it. Returns `None` and
+    /// removes the queue if it is empty.
     fn take_next(&self, producer_id: i64) -> Option<Vec<Queued>> {
         let mut queues = self.queues.borrow_mut();
         let queue = queues.get_mut(&producer_id)?;
@@ -129,7 +134,7 @@ impl Verifying {
 }
 
 impl Shard {
-    /// As [`Partition::append`], of a batch that belongs to a transaction.
+    /// Like [`Partition::append`], for a batch that is part of a transaction.
     pub(crate) fn append_in_transaction(
         self: &Rc<Self>,
         id: PartitionId,
@@ -156,7 +161,8 @@ impl Shard {
                 let ends =
                     self.verifying.watch(next.iter().map(|it| it.id).collect(), next[0].batch.producer);
                 let errors = self.admit(&next).await;
-                // Else what the coordinator said was of the transaction before.
+                // If the transaction ended meanwhile, the coordinator's response was about the previous one,
+                // so verify again.
                 if !ends.has_ended() {
                     break errors;
                 }
@@ -170,13 +176,13 @@ impl Shard {
         }
     }
 
-    /// For each of some batches that go together: why it does not belong to its producer's transaction.
+    /// Verifies a group of batches with one request. Returns one error code per batch.
     async fn admit(self: &Rc<Self>, queued: &[Queued]) -> Vec<ErrorCode> {
         let TransactionalBatch { produced, transactional_id, producer } = &queued[0].batch;
         let mut errors = vec![ErrorCode::NONE; queued.len()];
         let (mut places, mut partitions) = (Vec::new(), Vec::new());
         for (at, Queued { partition, .. }) in queued.iter().enumerate() {
-            // Its log says more than the coordinator once it is open.
+            // Open the log first; it may already know the transaction, which makes the request unnecessary.
             if let Err(error) = partition.opened().await {
                 errors[at] = error_code(&error);
             } else if !partition.has_transaction_of(*producer) {
@@ -201,18 +207,18 @@ impl Shard {
     }
 }
 
-/// What a producer is told of what its coordinator said.
+/// Maps a coordinator's error to the error for the Produce response.
 fn told(error: ErrorCode, version: i16) -> ErrorCode {
     match error {
         ErrorCode::PRODUCER_FENCED => ErrorCode::INVALID_PRODUCER_EPOCH,
         ErrorCode::TRANSACTION_ABORTABLE if version < ABORTABLE_FROM => ErrorCode::INVALID_TXN_STATE,
         ErrorCode::CONCURRENT_TRANSACTIONS if version >= ADDS_FROM => error,
-        // Kafka: clients retry this one without looking for another leader.
+        // Kafka: clients retry NOT_ENOUGH_REPLICAS without looking for another leader.
         ErrorCode::CONCURRENT_TRANSACTIONS
         | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
         | ErrorCode::COORDINATOR_NOT_AVAILABLE
         | ErrorCode::NOT_COORDINATOR => ErrorCode::NOT_ENOUGH_REPLICAS,
-        // It is another partition that the coordinator does not know.
+        // The coordinator failed on another partition of the request.
         ErrorCode::OPERATION_NOT_ATTEMPTED => ErrorCode::NOT_ENOUGH_REPLICAS,
         error => error,
     }
@@ -224,7 +230,7 @@ mod tests {
 
     use super::*;
 
-    /// What a coordinator said counts no longer once the transaction it spoke of is over.
+    /// A coordinator's response is void once the transaction that it refers to has ended.
     #[test]
     fn who_asked_hears_of_an_end_since() {
         let verifying = Verifying::default();
@@ -237,7 +243,7 @@ mod tests {
         assert!(!watch.has_ended(), "those are other transactions");
         verifying.note_end(partition, producer);
         assert!(watch.has_ended());
-        assert!(!verifying.watch(vec![partition], producer).has_ended(), "it ended before");
+        assert!(!verifying.watch(vec![partition], producer).has_ended(), "the transaction ended before this watch was created");
         drop(watch);
         assert!(verifying.watches.borrow().is_empty());
     }

@@ -1,5 +1,5 @@
-//! Answers that tell of all topics. They are long, and after a restart every client wants one at once: so each is made once and
-//! shared by all who ask the same, until the metadata change.
+//! Caches Metadata responses for all topics. They are large, and after a restart every client requests one at
+//! once, so each is encoded once and shared by identical requests until the metadata changes.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// What makes an answer another one.
+/// The request properties that a cached response depends on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Asked {
     pub(crate) version: i16,
@@ -16,7 +16,7 @@ pub(crate) struct Asked {
     pub(crate) tells_cluster_operations: bool,
 }
 
-/// Those of this core, as of one offset of the metadata log.
+/// This core's cached responses, valid for one offset of the metadata log.
 #[derive(Default)]
 pub(crate) struct WholeMetadata(RefCell<Kept>);
 
@@ -26,11 +26,11 @@ struct Kept {
     answers: VecDeque<(Asked, Bytes)>,
 }
 
-/// Few kinds of clients ask for everything.
+/// A small limit suffices, because few kinds of clients request all topics.
 const ANSWERS_MAX: usize = 4;
 
 impl WholeMetadata {
-    /// The answer as of `offset`, made if nobody had one.
+    /// Returns the response as of `offset`, building it if it is not cached.
     pub(crate) fn answer<E>(
         &self,
         offset: i64,
@@ -50,7 +50,7 @@ impl WholeMetadata {
         Ok(answer)
     }
 
-    /// Nobody has asked for a while.
+    /// Drops the cached responses. Called periodically to free their memory.
     pub(crate) fn forget(&self) {
         self.0.borrow_mut().answers.clear();
     }
@@ -77,6 +77,6 @@ mod tests {
         assert_eq!(made(7, 9, "older"), "older");
         assert_eq!(made(8, 12, "third"), "third");
         (0..4).for_each(|version| _ = made(8, version, "others"));
-        assert_eq!(made(8, 12, "fourth"), "fourth", "a few are kept");
+        assert_eq!(made(8, 12, "fourth"), "fourth", "only a few responses are cached");
     }
 }

@@ -1,7 +1,7 @@
-//! OpenTelemetry's format, in which clients push metrics: gauges and sums become series of the metrics page.
+//! Decodes the OpenTelemetry (OTLP) metrics that clients push. Gauges and sums become series on `/metrics`.
 //!
-//! Messages are read where they lie, field by field, and nothing is built but the series: whatever a client sends, it costs
-//! no more memory than [`BYTES_MAX`]. Numbers of fields are those of OpenTelemetry's `metrics.proto`.
+//! Messages are read in place, field by field, and only the series are allocated, so no input costs more
+//! memory than [`BYTES_MAX`]. Field numbers are those of OpenTelemetry's `metrics.proto`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -11,14 +11,14 @@ use protocol::primitives::{DecodeError, Reader};
 use crate::metrics::clients::Series;
 use crate::metrics::exposition::{escaped, name};
 
-/// What becomes of one push.
+/// The decoded result of one push.
 #[derive(Debug, Default)]
 pub(crate) struct Pushed {
     pub(crate) series: Vec<Series>,
     pub(crate) left_out: usize,
 }
 
-/// These bytes are no metrics.
+/// The bytes are not valid OTLP metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
@@ -28,20 +28,20 @@ impl From<DecodeError> for Malformed {
     }
 }
 
-/// Of one client.
+/// Most series per client.
 const SERIES_MAX: usize = 10_000;
-/// What one client may take on the page.
+/// Most bytes that one client may take on `/metrics`.
 pub(super) const BYTES_MAX: usize = 4 << 20;
-/// What one series may take of that, and how many labels it may have.
+/// Most bytes and labels per series.
 const SERIES_BYTES_MAX: usize = 8 << 10;
 const LABELS_MAX: usize = 32;
 
-/// The beginning of the broker's own names.
+/// The prefix of the broker's own metric names, which clients may not use.
 const OWN_NAMES: &str = "millstream_";
-/// What the name of a number ends with that only grows.
+/// The suffix of a counter's name.
 const TOTAL: &str = "_total";
 
-/// Reads a push. `client` are labels that say who it was.
+/// Decodes a push. `client` holds the labels that identify the sender.
 pub(crate) fn read(bytes: &[u8], client: &[(&str, String)]) -> Result<Pushed, Malformed> {
     let client = client.iter().map(|(name, value)| (Cow::Borrowed(*name), Cow::Borrowed(value.as_str())));
     let mut reading = Reading { client: client.collect(), series: BTreeMap::new(), bytes: 0, left_out: 0 };
@@ -61,14 +61,14 @@ type Attributes<'a> = Vec<(Cow<'a, str>, Cow<'a, str>)>;
 
 struct Reading<'a> {
     client: Attributes<'a>,
-    /// By name and labels: what is said twice counts once.
+    /// Values by name and labels, so that duplicates collapse.
     series: BTreeMap<(String, String), f64>,
     bytes: usize,
     left_out: usize,
 }
 
 impl<'a> Reading<'a> {
-    /// ResourceMetrics: what one source says.
+    /// Reads a `ResourceMetrics` message.
     fn resource(&mut self, bytes: &'a [u8]) -> Result<(), Malformed> {
         let mut about = Attributes::new();
         for resource in messages(bytes, 1) {
@@ -91,7 +91,7 @@ impl<'a> Reading<'a> {
             match field? {
                 (5, Field::Bytes(gauge)) => self.points(gauge, &called, about)?,
                 (7, Field::Bytes(sum)) => self.sum(sum, &called, about)?,
-                // Kinds of histograms, which Kafka's clients do not have.
+                // Histogram and summary types, which Kafka's clients do not send.
                 (9..=11, Field::Bytes(_)) => self.left_out += 1,
                 _ => {}
             }
@@ -133,7 +133,8 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    /// Looked at before anything is built: a long text may be meant for thousands of points.
+    /// Checks the limits before anything is allocated, because one long attribute may apply to thousands of
+    /// points.
     fn has_room(&self, called: &str, own: &Attributes<'a>, about: &Attributes<'a>) -> bool {
         let all = || self.client.iter().chain(own).chain(about);
         let bytes = called.len() + all().map(|(name, value)| name.len() + value.len()).sum::<usize>();
@@ -145,7 +146,8 @@ impl<'a> Reading<'a> {
 
     fn add(&mut self, called: &str, own: &Attributes<'a>, about: &Attributes<'a>, value: f64) {
         let mut labels = BTreeMap::new();
-        // Order: nobody gives himself another's name, and what is said of one number counts more than what is said of all.
+        // Order: the first label of a name wins. A client cannot override its identity labels, and a point's
+        // attributes take precedence over the resource's.
         for (label, text) in self.client.iter().chain(own).chain(about) {
             labels.entry(name(label)).or_insert(text);
         }
@@ -163,7 +165,7 @@ fn can_be_said(called: &str, value: f64) -> bool {
     !called.is_empty() && !called.starts_with(OWN_NAMES) && is_a_total
 }
 
-/// The KeyValues among a message's fields; no more of them than are too many.
+/// Reads a message's `KeyValue` fields, stopping at one more than `LABELS_MAX`.
 fn attributes(bytes: &[u8], number: u64) -> Result<Attributes<'_>, Malformed> {
     let mut found = Attributes::new();
     for attribute in messages(bytes, number).take(LABELS_MAX + 1) {
@@ -180,7 +182,7 @@ fn attributes(bytes: &[u8], number: u64) -> Result<Attributes<'_>, Malformed> {
     Ok(found)
 }
 
-/// An AnyValue as text. None of lists, maps and bytes.
+/// Converts an `AnyValue` to text; `None` for lists, maps and bytes.
 fn value(bytes: &[u8]) -> Result<Option<Cow<'_, str>>, Malformed> {
     let mut value = None;
     for field in Fields::of(bytes) {
@@ -195,10 +197,10 @@ fn value(bytes: &[u8]) -> Result<Option<Cow<'_, str>>, Malformed> {
     Ok(value)
 }
 
-/// Of a Sum that goes on from where the last one ended.
+/// `AGGREGATION_TEMPORALITY_CUMULATIVE`: each value of the sum includes the previous ones.
 const CUMULATIVE: u64 = 2;
 
-/// The last field of that number; 0 if there is none.
+/// The value of the last numeric field with this number; 0 if there is none.
 fn number(bytes: &[u8], number: u64) -> Result<u64, Malformed> {
     let mut found = 0;
     for field in Fields::of(bytes) {
@@ -211,7 +213,7 @@ fn number(bytes: &[u8], number: u64) -> Result<u64, Malformed> {
     Ok(found)
 }
 
-/// The messages, or texts, in the fields of that number.
+/// Iterates over the nested messages or strings in the fields with this number.
 fn messages(bytes: &[u8], number: u64) -> impl Iterator<Item = Result<&[u8], Malformed>> {
     Fields::of(bytes).filter_map(move |field| match field {
         Ok((at, Field::Bytes(message))) if at == number => Some(Ok(message)),
@@ -220,11 +222,11 @@ fn messages(bytes: &[u8], number: u64) -> impl Iterator<Item = Result<&[u8], Mal
     })
 }
 
-/// A message of Protocol Buffers: its fields with their numbers, up to the first that cannot be read.
+/// Iterates over a Protocol Buffers message's fields and their numbers, stopping at the first malformed one.
 struct Fields<'a>(Reader<'a>);
 
 enum Field<'a> {
-    /// Of any width, as bits.
+    /// The bits of a varint or fixed-width value.
     Number(u64),
     Bytes(&'a [u8]),
 }
@@ -247,7 +249,7 @@ impl<'a> Fields<'a> {
                 Field::Bytes(self.0.take(length)?)
             }
             5 => Field::Number(self.fixed(4)?),
-            // Groups, which nobody has written for twenty years.
+            // Groups, which have long been deprecated, and invalid wire types.
             _ => return Err(Malformed),
         };
         Ok((key >> 3, field))

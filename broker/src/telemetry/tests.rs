@@ -4,7 +4,7 @@ use super::*;
 
 const INTERVAL_MS: u64 = 1000;
 
-/// Time passes only here.
+/// One client and a manual clock.
 struct Here {
     telemetry: Telemetry,
     client: Client,
@@ -64,7 +64,7 @@ fn clients_push_when_their_time_has_come() {
     let id = here.ask().unwrap();
     assert_eq!(here.ask(), Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED));
     here.now_ms += INTERVAL_MS / 2;
-    assert_eq!(here.push(id), ErrorCode::NONE, "the first may come early");
+    assert_eq!(here.push(id), ErrorCode::NONE, "the first push may come early");
     here.now_ms += INTERVAL_MS - 1;
     assert_eq!(here.push(id), ErrorCode::THROTTLING_QUOTA_EXCEEDED);
     here.now_ms += 1;
@@ -97,7 +97,7 @@ fn a_last_word_may_come_at_any_time_and_is_the_last() {
     assert_eq!(here.push_as(last.clone()), ErrorCode::NONE);
     assert_eq!(here.push_as(last), ErrorCode::INVALID_REQUEST);
     assert_eq!(here.names(), ["last"]);
-    // Until it is somebody new.
+    // After a disconnect the client starts a new session.
     here.telemetry.left(here.client.instance_id, here.peer, here.now_ms);
     assert_eq!(here.push(subscription_id), ErrorCode::NONE);
 }
@@ -140,12 +140,12 @@ fn clients_that_are_gone_are_forgotten() {
     here.telemetry.left(here.client.instance_id, elsewhere, here.now_ms);
     here.now_ms += REMEMBERED_MS - 1;
     here.telemetry.forget_silent(here.now_ms);
-    assert_eq!(here.names(), ["a"], "an older connection has ended");
+    assert_eq!(here.names(), ["a"], "only an older connection has closed");
     here.push(id);
     here.telemetry.left(here.client.instance_id, here.peer, here.now_ms);
     here.now_ms += REMEMBERED_MS - 1;
     here.telemetry.forget_silent(here.now_ms);
-    assert_eq!(here.names(), ["a"], "its last words can still be read");
+    assert_eq!(here.names(), ["a"], "the last push can still be scraped");
     here.now_ms += 1;
     here.telemetry.forget_silent(here.now_ms);
     assert_eq!(here.telemetry.measure().instances, 0);

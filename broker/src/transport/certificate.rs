@@ -1,4 +1,4 @@
-//! One certificate: what it may be used for, and whether its algorithms are strong enough.
+//! Checks on a single X.509 certificate: its allowed uses, and the strength of its algorithms.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -49,7 +49,7 @@ const STRONG_SIGNATURES: &[&str] = &[
     "2.16.840.1.101.3.4.2.3",
     ED25519,
 ];
-/// Names come from peers and go to the log.
+/// Limits names in log lines, because peers choose them.
 const NAME_CHARS_MAX: usize = 200;
 
 impl Certificate {
@@ -67,12 +67,12 @@ impl Certificate {
         key.public_key().is_some_and(|public| *public == *self.fields().public_key().raw)
     }
 
-    /// For messages.
+    /// The issuer's name, quoted for messages.
     pub(super) fn issuer(&self) -> String {
         quoted(&distinguished_name(self.fields().issuer()))
     }
 
-    /// Versions 1 and 2 have no extensions, so they cannot say whether they belong to a CA.
+    /// X.509 versions 1 and 2 have no extensions, so they cannot mark a certificate as a CA.
     pub(super) fn is_before_version_3(&self) -> bool {
         self.fields().version() != X509Version::V3
     }
@@ -86,7 +86,7 @@ impl Certificate {
         common_name(self.fields().subject()).is_some_and(|it| it.bytes().all(|byte| byte.is_ascii_graphic()))
     }
 
-    /// Whether it may sign certificates.
+    /// Checks that this certificate may sign other certificates.
     pub(super) fn check_authority(&self) -> Result<(), String> {
         let fields = self.fields();
         if self.is_before_version_3() {
@@ -103,7 +103,7 @@ impl Certificate {
         Ok(())
     }
 
-    /// `below`: the CAs between it and the leaf.
+    /// Checks the path length constraint. `below` holds the CAs between this certificate and the leaf.
     pub(super) fn check_path_length(&self, below: &[&Self]) -> Result<(), String> {
         let limit =
             self.fields().basic_constraints().ok().flatten().and_then(|it| it.value.path_len_constraint);
@@ -116,7 +116,7 @@ impl Certificate {
         }
     }
 
-    /// Whether its key may sign a handshake. Every supported key exchange needs that.
+    /// Checks that the key may sign a handshake, which every supported key exchange needs.
     pub(super) fn check_key_usage(&self, purpose: Purpose) -> Result<(), String> {
         let fields = self.fields();
         if !fields.key_usage().is_ok_and(|usage| usage.is_none_or(|it| it.value.digital_signature())) {
@@ -158,7 +158,7 @@ impl Certificate {
         Ok(())
     }
 
-    /// Whether its issuer signed it with a strong algorithm.
+    /// Checks that the issuer signed this certificate with a strong algorithm.
     pub(super) fn check_signature_algorithm(&self) -> Result<(), String> {
         let fields = self.fields();
         let oid = match SignatureAlgorithm::try_from(&fields.signature_algorithm) {
@@ -175,12 +175,13 @@ impl Certificate {
         ))
     }
 
-    /// Whether signatures by its key on other certificates are accepted.
+    /// Checks that this certificate's key is acceptable for signing other certificates.
     pub(super) fn check_issuer_key(&self) -> Result<(), String> {
         self.check_key(&[RSA, RSASSA_PSS])
     }
 
-    /// Whether its key can be used in a handshake. rustls has no signature schemes for RSASSA-PSS keys.
+    /// Checks that this certificate's key can be used in a handshake. rustls has no signature schemes for
+    /// RSASSA-PSS keys.
     pub(super) fn check_handshake_key(&self) -> Result<(), String> {
         self.check_key(&[RSA])
     }
@@ -241,7 +242,7 @@ fn algorithm_name(oid: &str) -> String {
     if oid == ED448 { "Ed448".to_owned() } else { oid_name(oid) }
 }
 
-/// Text from a peer, made fit for a log line.
+/// Quotes, escapes and shortens text from a peer for a log line.
 pub(super) fn quoted(text: &str) -> String {
     format!("{:?}", text.chars().take(NAME_CHARS_MAX).collect::<String>())
 }

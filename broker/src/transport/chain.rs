@@ -1,7 +1,7 @@
-//! Whether a trust store vouches for a peer's certificate.
+//! Verifies a peer's certificate chain against a trust store.
 //!
-//! AWS-LC validates paths, but tries only the first issuer whose name fits. That fails while a CA is replaced
-//! by one of the same name, so the candidate paths are listed here and validated one by one.
+//! AWS-LC validates paths, but tries only the first issuer whose name matches. That fails while a CA is being
+//! replaced by one of the same name, so the candidate paths are enumerated here and validated one by one.
 
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ pub(crate) struct TrustStore {
     purpose: Purpose,
 }
 
-/// A peer's certificate that the trust store vouches for.
+/// A peer's certificate that has passed verification.
 pub(crate) struct Verified {
     pub(super) certificate: Certificate,
-    /// Whether a CA above it restricts the DNS names that it may have.
+    /// Whether a CA in its chain restricts its DNS names.
     pub(super) has_dns_constraints: bool,
 }
 
@@ -39,7 +39,7 @@ const STEPS_MAX: usize = 32;
 const REASONS_MAX: usize = 3;
 
 impl TrustStore {
-    /// Certificates that cannot be parsed are left out: a system's trust store may have some.
+    /// Skips certificates that cannot be parsed, because a system trust store may have some.
     pub(crate) fn new(certificates: &[CertificateDer<'_>], purpose: Purpose) -> Result<Self, String> {
         let trusted: Vec<_> = certificates.iter().filter_map(|it| Certificate::parse(it)).collect();
         if trusted.is_empty() {
@@ -58,12 +58,12 @@ impl TrustStore {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<Verified, String> {
-        let certificate = Certificate::parse(leaf).ok_or("it is not a well-formed X.509 certificate")?;
+        let certificate = Certificate::parse(leaf).ok_or("the peer's certificate is not a well-formed X.509 certificate")?;
         let now_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
         certificate.check_validity(now_s)?;
         certificate.check_handshake_key()?;
         certificate.check_extended_key_usage(self.purpose)?;
-        // As in Java, a certificate in the trust store needs no issuer, and its keyUsage is not looked at.
+        // As in Java, a certificate in the trust store needs no issuer, and its keyUsage is not checked.
         if self.contains(leaf) {
             return Ok(Verified { certificate, has_dns_constraints: false });
         }
@@ -91,7 +91,7 @@ impl TrustStore {
 }
 
 impl<'a> Search<'a> {
-    /// A valid path from the leaf to a trust anchor that begins with `path`.
+    /// Extends `path` to a valid path from the leaf to a trust anchor.
     fn extend(&mut self, path: &[&'a Certificate]) -> Option<Vec<&'a Certificate>> {
         let last = *path.last()?;
         let is_issuer = |it: &&Certificate| last.x509.names_as_issuer(&it.x509);
@@ -115,15 +115,16 @@ impl<'a> Search<'a> {
         None
     }
 
-    /// The rules that path validation leaves to its caller.
+    /// Checks the rules that path validation leaves to its caller.
     fn check_issuers(&self, path: &[&Certificate]) -> Result<(), String> {
         for (at, issuer) in path.iter().enumerate().skip(1) {
-            // Order: `check_authority` may verify a signature, with a key whose size a peer chose.
+            // Order: check the key first, because `check_authority` may verify a signature with a key whose
+            // size the peer chose.
             issuer.check_issuer_key()?;
             issuer.check_authority()?;
             path[at - 1].check_signature_algorithm()?;
-            // AWS-LC skips the limit of a self-issued intermediate, webpki that of an anchor. As in Java, a
-            // root's does not count.
+            // AWS-LC skips the limit of a self-issued intermediate, and webpki that of an anchor. As in Java,
+            // a root's limit is ignored.
             if at + 1 < path.len() || !issuer.is_self_issued() {
                 issuer.check_path_length(&path[1..at])?;
             }
@@ -138,8 +139,9 @@ impl<'a> Search<'a> {
         let intermediates: Vec<_> = intermediates.iter().map(|it| &it.x509).collect();
         let is_host = leaf.common_name_may_be_host();
         let validated = match leaf.x509.validate_path(&intermediates, &anchor.x509, self.now_s, is_host) {
-            // People give a CA and its certificates the same subject. Java accepts that; AWS-LC takes the
-            // leaf for self-signed. The signature is all that is left to check against such an anchor.
+            // Some users give a CA and its certificates the same subject. Java accepts that, but AWS-LC
+            // treats the leaf as self-signed. Against such an anchor only the signature remains to be
+            // checked.
             Err(error)
                 if error.is_leaf_self_issued()
                     && intermediates.is_empty()
@@ -157,8 +159,9 @@ impl<'a> Search<'a> {
         })
     }
 
-    /// AWS-LC gives up on harmless slips that are common, such as `CA:FALSE,pathlen:0`. webpki validates such
-    /// a path, unless it has constraints that webpki skips: on policies, or on a host in the common name.
+    /// AWS-LC rejects common harmless mistakes, such as `CA:FALSE,pathlen:0`. Such a path is validated by
+    /// webpki instead, unless it has constraints that webpki skips: on policies, or on a host in the common
+    /// name.
     fn is_valid_for_webpki(&self, path: &[&Certificate]) -> bool {
         let [leaf, intermediates @ .., anchor] = path else { return false };
         if path.iter().any(|it| it.has_name_constraints())

@@ -1,4 +1,4 @@
-//! Failed handshakes: their causes in an operator's words, and how often each is logged.
+//! Explains failed TLS handshakes to operators, and rate-limits their log lines.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,9 +13,9 @@ use crate::log_limit::LogLimit;
 /// Limits log lines per cause, so that a health probe or one misconfigured client does not hide the others.
 #[derive(Default)]
 pub(crate) struct HandshakeLog {
-    /// Each with the time of its last occurrence.
+    /// The limit of each cause, with the time of its last occurrence.
     causes: RefCell<BTreeMap<String, (u64, LogLimit)>>,
-    /// Shared by the causes for which there is no room.
+    /// The limit shared by the causes that do not fit into the table.
     overflow: LogLimit,
 }
 
@@ -33,7 +33,7 @@ impl HandshakeLog {
         use io::ErrorKind::{BrokenPipe, ConnectionReset, TimedOut, UnexpectedEof};
         let Some(suppressed) = self.admit(format!("{listener} {error}"), now_ns) else { return };
         if matches!(error.kind(), BrokenPipe | ConnectionReset | TimedOut | UnexpectedEof) {
-            // Load balancers and port scanners do this all day.
+            // Load balancers and port scanners do this routinely.
             tracing::info!(%peer, %listener, %error, suppressed, "client abandoned the TLS handshake");
         } else {
             tracing::warn!(%peer, %listener, %error, suppressed, "TLS handshake failed");
@@ -58,14 +58,14 @@ pub(super) fn rejection(reason: String) -> Error {
     CertificateError::Other(OtherError(Arc::new(Rejection(reason)))).into()
 }
 
-/// rustls prints this form.
+/// rustls prints the `Debug` form.
 impl fmt::Debug for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-/// Explains an error of rustls that `error` wraps. Other errors stay as they are.
+/// Adds an explanation if `error` wraps a rustls error. Other errors are returned unchanged.
 pub(crate) fn explain_io(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(inner) => io::Error::new(error.kind(), explain(inner)),

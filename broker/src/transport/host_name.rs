@@ -1,4 +1,4 @@
-//! Whether a server's certificate is for the host that was connected to, by Java's rules.
+//! Host name verification of a server's certificate, by Java's rules.
 
 use std::net::IpAddr;
 
@@ -18,11 +18,11 @@ pub(super) fn check(verified: &Verified, host: &ServerName<'_>) -> Result<(), St
     let addresses: Vec<IpAddr> = alternatives.iter().filter_map(address).collect();
     let mut names: Vec<String> = alternatives.iter().filter_map(dns_name).collect();
     if names.is_empty() {
-        // AWS-LC holds a common name against name constraints only if it has several labels.
+        // AWS-LC checks a common name against name constraints only if it has several labels.
         let is_checked = |name: &String| name.trim_start_matches("*.").contains('.');
         names.extend(common_name(fields.subject()).filter(|it| !has_dns_constraints || is_checked(it)));
     }
-    // Nor does it know wildcards for part of a label.
+    // AWS-LC also does not check partial-label wildcards against name constraints.
     names.retain(|name| !has_dns_constraints || !name.strip_prefix("*.").unwrap_or(name).contains('*'));
     let is_named = match host {
         ServerName::IpAddress(address) => addresses.contains(&IpAddr::from(*address)),
@@ -57,7 +57,7 @@ fn address(name: &GeneralName<'_>) -> Option<IpAddr> {
         .ok()
 }
 
-/// One `*` may stand in the leftmost of several labels, and matches within that label.
+/// One `*` may appear in the leftmost of several labels, and matches within that label.
 fn matches(pattern: &str, host: &str) -> bool {
     let pattern = pattern.to_ascii_lowercase();
     let host = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();

@@ -16,7 +16,7 @@ pub(crate) struct JavaStore {
 
 pub(crate) struct KeyEntry {
     protected_key: Vec<u8>,
-    /// The key's own certificate first.
+    /// The certificate chain, starting with the key's own certificate.
     pub(crate) chain: Vec<CertificateDer<'static>>,
 }
 
@@ -24,7 +24,7 @@ pub(crate) struct KeyEntry {
 pub(crate) enum JksError {
     Damaged,
     Password,
-    /// A key of JCEKS: encrypted with a proprietary cipher, or a serialized Java object.
+    /// A JCEKS key, which is encrypted with a proprietary cipher or is a serialized Java object.
     Jceks,
 }
 
@@ -33,7 +33,7 @@ const JCEKS: [u8; 4] = [0xce, 0xce, 0xce, 0xce];
 const PRIVATE_KEY: u32 = 1;
 const TRUSTED_CERTIFICATE: u32 = 2;
 const SECRET_KEY: u32 = 3;
-/// Hashed between the password and the content.
+/// The checksum covers the password, this phrase and the content, in that order.
 const CHECKSUM_PHRASE: &[u8] = b"Mighty Aphrodite";
 const KEY_PROTECTOR: &str = "1.3.6.1.4.1.42.2.17.1.1";
 

@@ -1,4 +1,4 @@
-//! What one side of TLS goes by, which is read anew when its files or its settings change.
+//! The TLS configuration of a server or client, reloaded when its files or settings change.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -14,31 +14,31 @@ use super::stores::StoreError;
 pub(crate) struct Key<Side = ServerSide> {
     pub(crate) side: Arc<Side>,
     pub(crate) settings: Arc<SslSettings>,
-    /// When it was last read, or could not be.
+    /// The state of the stores at the last load attempt.
     seen: Arc<Seen>,
     read: fn(&SslSettings) -> Result<Arc<Side>, StoreError>,
 }
 
-/// All that can change while the broker runs.
+/// The inputs that can change while the broker runs.
 #[derive(Debug, PartialEq)]
 struct Seen {
     stores: [(Store, Option<Stamp>); 2],
     key_password: Secret,
 }
 
-/// Inode, size, and the time of the last change. Not that of the content, which tools carry over from other files, and which stays
-/// when a file becomes readable.
+/// A file's inode, size and ctime. The mtime is unsuitable: tools copy it from other files, and it does not
+/// change when a file becomes readable.
 type Stamp = (u64, u64, i64, i64);
 
 impl Key {
-    /// It blocks.
+    /// Loads a server configuration. Blocks on file I/O.
     pub(crate) fn of_server(settings: SslSettings) -> Result<Self, StoreError> {
         Self::new(settings, sides::server)
     }
 }
 
 impl Key<ClientConfig> {
-    /// It blocks.
+    /// Loads a client configuration. Blocks on file I/O.
     pub(crate) fn of_client(settings: SslSettings) -> Result<Self, StoreError> {
         Self::new(settings, sides::client)
     }
@@ -49,13 +49,13 @@ impl<Side> Key<Side> {
         settings: SslSettings,
         read: fn(&SslSettings) -> Result<Arc<Side>, StoreError>,
     ) -> Result<Self, StoreError> {
-        // Order: who writes while we read is seen the next time.
+        // Order: take the fingerprint first, so that a write during loading is detected next time.
         let seen = look_at(&settings).into();
         Ok(Self { side: read(&settings)?, settings: settings.into(), seen, read })
     }
 
-    /// Reads what its stores hold now. False while they are as they were. What cannot be used is told once, and changes nothing.
-    /// It blocks.
+    /// Reloads the stores if they have changed, and returns whether they had. Unusable stores are reported
+    /// once, and the previous keys stay in use. Blocks on file I/O.
     pub(crate) fn renew(&mut self, settings: SslSettings) -> Result<bool, StoreError> {
         let now = look_at(&settings);
         if *self.seen == now {
@@ -67,7 +67,7 @@ impl<Side> Key<Side> {
     }
 }
 
-/// It blocks.
+/// Blocks on file I/O.
 fn look_at(settings: &SslSettings) -> Seen {
     let stamp = |path: &PathBuf| {
         std::fs::metadata(path).ok().map(|it| (it.ino(), it.len(), it.ctime(), it.ctime_nsec()))

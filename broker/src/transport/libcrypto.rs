@@ -1,5 +1,5 @@
-//! The parts of AWS-LC that its Rust binding leaves out: X.509 path validation, and older formats of keys.
-#![allow(unsafe_code, reason = "a C library; each call has its proof beside it")]
+//! The parts of AWS-LC that its Rust binding omits: X.509 path validation and older key formats.
+#![allow(unsafe_code, reason = "calls a C library; each call has a SAFETY comment")]
 
 use std::ffi::{CStr, CString, c_char, c_int, c_long, c_uint, c_ulong};
 use std::mem::MaybeUninit;
@@ -25,7 +25,7 @@ pub(super) struct PathError {
 
 pub(super) enum DecryptError {
     UnsupportedScheme,
-    /// The password is not the right one, or the key is damaged.
+    /// The password is wrong, or the key is corrupt.
     Failed,
 }
 
@@ -117,7 +117,8 @@ impl X509 {
     }
 }
 
-/// RFC 5280 and Java do not look at the validity period or unknown extensions of a trust anchor.
+/// A verification callback that ignores a trust anchor's validity period and unknown extensions, as RFC 5280
+/// and Java do.
 unsafe extern "C" fn excuse_anchor(is_ok: c_int, context: *mut lc::X509_STORE_CTX) -> c_int {
     const EXCUSED: [c_int; 3] = [
         lc::X509_V_ERR_CERT_HAS_EXPIRED,
@@ -140,7 +141,7 @@ impl PathError {
         self.code == lc::X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT
     }
 
-    /// An extension is malformed, or an authorityKeyIdentifier does not fit the issuer.
+    /// Whether an extension is malformed, or an authorityKeyIdentifier does not match the issuer.
     pub(super) fn is_about_form(&self) -> bool {
         matches!(
             self.code,

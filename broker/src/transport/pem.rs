@@ -1,4 +1,5 @@
-//! PEM as people have it: with text around it, on one line as in a properties file, with a key that is encrypted.
+//! A lenient PEM parser. It accepts surrounding text, everything on one line as in a properties file, and
+//! encrypted keys.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -10,7 +11,7 @@ use x509_parser::der_parser::asn1_rs::{Any, Class, FromDer, Tag};
 use super::certificate::Purpose;
 use super::pkcs8;
 
-/// What stands between a BEGIN and its END.
+/// The content between a BEGIN line and its END line.
 struct Section<'a> {
     label: &'a str,
     der: Vec<u8>,
@@ -22,7 +23,7 @@ const LABEL_BYTES_MAX: usize = 40;
 const PKCS7: &str =
     "PKCS7 is not supported: convert it with `openssl pkcs7 -print_certs -in FILE -out NEW.pem`";
 
-/// The first private key. `password`: if it is encrypted.
+/// Returns the first private key. `password` is used if it is encrypted.
 pub(crate) fn private_key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, String> {
     for Section { label, der } in sections(text)? {
         match label {
@@ -43,12 +44,13 @@ pub(crate) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, S
     certificates_where(text, |_| true)
 }
 
-/// Without those whose OpenSSL trust settings rule out `purpose`.
+/// Returns the certificates, except those whose OpenSSL trust settings rule out `purpose`.
 pub(super) fn trusted(text: &str, purpose: Purpose) -> Result<Vec<CertificateDer<'static>>, String> {
     certificates_where(text, |trust_settings| allows(trust_settings, purpose))
 }
 
-/// `is_wanted` gets what follows a certificate in its section: in a TRUSTED CERTIFICATE, its trust settings.
+/// `is_wanted` receives the bytes after each certificate in its section, which in a TRUSTED CERTIFICATE are
+/// the trust settings.
 fn certificates_where(
     text: &str,
     is_wanted: impl Fn(&[u8]) -> bool,
@@ -67,7 +69,8 @@ fn certificates_where(
     Ok(found.collect())
 }
 
-/// The settings begin with an optional list of trusted purposes and an optional `[0]` list of rejected ones.
+/// The trust settings start with an optional list of trusted purposes and an optional `[0]` list of rejected
+/// ones.
 fn allows(trust_settings: &[u8], purpose: Purpose) -> bool {
     const ANY_PURPOSE: &str = "2.5.29.37.0";
     let wanted = match purpose {
@@ -92,9 +95,10 @@ fn sections(text: &str) -> Result<Vec<Section<'_>>, String> {
     let mut rest = text;
     while let Some(at) = rest.find(BEGIN) {
         rest = &rest[at + BEGIN.len()..];
-        // Messages name the label. Where its dashes are missing, that would be the key.
+        // Limit the label, which appears in error messages: if its dashes are missing, it would include the
+        // key.
         let begun = rest.split_once(DASHES).filter(|(label, _)| label.len() <= LABEL_BYTES_MAX);
-        let (label, behind) = begun.ok_or("a BEGIN line has no end")?;
+        let (label, behind) = begun.ok_or("a BEGIN line lacks its closing dashes")?;
         let end = format!("-----END {label}-----");
         let (body, behind) = behind.split_once(&*end).ok_or_else(|| format!("`{end}` is missing"))?;
         rest = behind;
@@ -104,7 +108,7 @@ fn sections(text: &str) -> Result<Vec<Section<'_>>, String> {
             ));
         }
         let body: String = body.chars().filter(|it| !it.is_whitespace()).collect();
-        let der = STANDARD.decode(body).map_err(|_| format!("its {label} is damaged"))?;
+        let der = STANDARD.decode(body).map_err(|_| format!("its {label} is corrupt"))?;
         sections.push(Section { label, der });
     }
     Ok(sections)
@@ -116,7 +120,7 @@ mod tests {
 
     use super::*;
 
-    /// Damaged files are told, whatever is in them.
+    /// A corrupt file gives an error and never a panic.
     #[test]
     fn files_with_any_bytes_in_them_are_read_or_refused() {
         #[allow(clippy::disallowed_methods, reason = "a test of a file in the source tree")]
@@ -142,6 +146,6 @@ mod tests {
                 Err(_) => refused += 1,
             }
         }
-        assert!(read > 50 && refused > 50, "{read} read, {refused} refused");
+        assert!(read > 50 && refused > 50, "{read} read, {refused} rejected");
     }
 }

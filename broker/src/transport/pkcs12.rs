@@ -10,7 +10,7 @@ use super::libcrypto;
 
 type Certificates = Vec<CertificateDer<'static>>;
 
-/// The first key and all certificates, beginning with the one that is marked as the key's.
+/// Returns the first key and all certificates, starting with the one that is marked as the key's.
 pub(super) fn key_entry(
     bytes: &[u8],
     password: Option<&str>,
@@ -62,7 +62,7 @@ fn der(certificate: &CertificateBag) -> CertificateDer<'static> {
     certificate.cert.as_der().to_vec().into()
 }
 
-/// `option`: what `openssl pkcs12` needs to extract this kind of store.
+/// Builds the error message. `option` is the `openssl pkcs12` flag that extracts this kind of store.
 fn explain(error: &Error, password: Option<&str>, setting: &str, option: &str) -> String {
     let convert = format!("convert it to PEM with `openssl pkcs12 -legacy {option} -in FILE -out NEW.pem`");
     match (error, password) {
@@ -79,7 +79,8 @@ fn explain(error: &Error, password: Option<&str>, setting: &str, option: &str) -
             format!("its cipher or MAC, which `openssl pkcs12 -info` names, is not supported: {convert}")
         }
         _ => format!(
-            "it is damaged, or a form of PKCS12 that is not supported ({error}): check `{setting}`, or {convert}"
+            "it is corrupt, or a form of PKCS12 that is not supported ({error}): check `{setting}`, or \
+             {convert}"
         ),
     }
 }

@@ -1,4 +1,4 @@
-//! Private keys that are encrypted with a password.
+//! Decrypts password-protected PKCS#8 private keys.
 
 use pkcs5::der::Decode;
 use pkcs5::pbes2::Kdf;
@@ -21,9 +21,9 @@ const SCRYPT_PARALLELISM_MAX: u16 = 16;
 /// PBES2 names its pseudorandom function at this depth.
 const NESTING_MAX: usize = 5;
 
-/// The `pkcs5` crate has every modern scheme, and AWS-LC the old ones with 3DES, RC2 and RC4.
+/// The `pkcs5` crate implements every modern scheme, and AWS-LC the old ones with 3DES, RC2 and RC4.
 pub(super) fn decrypt(der: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, String> {
-    let key = EncryptedKey::parse(der).ok_or("its encrypted private key is damaged")?;
+    let key = EncryptedKey::parse(der).ok_or("its encrypted private key is corrupt")?;
     let decrypted = match EncryptionScheme::from_der(key.scheme) {
         Ok(EncryptionScheme::Pbes2(scheme)) if !is_affordable(&scheme) => {
             Err(DecryptError::UnsupportedScheme)
@@ -50,7 +50,7 @@ pub(super) fn decrypt(der: &[u8], password: &str) -> Result<PrivateKeyDer<'stati
     }
 }
 
-/// Whether `der` begins as PKCS#8, PKCS#1 and SEC1 do: a sequence with version 0 or 1. PKCS#12 has version 3.
+/// Whether `der` starts like PKCS#8, PKCS#1 and SEC1: a sequence with version 0 or 1. PKCS#12 has version 3.
 pub(super) fn is_private_key(der: &[u8]) -> bool {
     Any::from_der(der)
         .is_ok_and(|(_, key)| key.tag() == Tag::Sequence && matches!(key.data, [2, 1, 0 | 1, ..]))

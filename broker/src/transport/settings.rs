@@ -1,36 +1,36 @@
-//! What Kafka's `ssl.` settings say of one side of a connection. Brokers and clients have the same names for them.
+//! Kafka's `ssl.*` settings for one side of a connection. Brokers and clients use the same names.
 
 use std::path::PathBuf;
 
 use cluster::access::CertificateNames;
 
-/// One side's keys, whom it trusts, and what it agrees to.
+/// One side's key store, trust store and protocol options.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SslSettings {
     pub(crate) key_store: Store,
     pub(crate) trust_store: Store,
-    /// Of the private key, where it has one of its own.
+    /// The private key's password, if it differs from the store's.
     pub(crate) key_password: Secret,
     pub(crate) client_auth: ClientAuth,
-    /// As Java calls them; none: all that are good.
+    /// Protocol names as in Java. An empty list enables all supported ones.
     pub(crate) protocols: Vec<String>,
     pub(crate) cipher_suites: Vec<String>,
-    /// Whether a client compares the server's name with its certificate.
+    /// Whether a client verifies the server's host name against its certificate.
     pub(crate) checks_host_name: bool,
     pub(crate) names: CertificateNames,
 }
 
-/// Where keys or certificates are: in a file, or in the settings themselves.
+/// A key store or trust store, given as a file or inline in the settings.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Store {
     pub(crate) location: Option<PathBuf>,
     pub(crate) password: Secret,
-    /// PEM texts.
+    /// Inline PEM text.
     pub(crate) key: Secret,
     pub(crate) certificates: Secret,
 }
 
-/// Not to be seen in any message.
+/// A value that must not appear in any message.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Secret(pub(crate) Option<String>);
 
@@ -40,18 +40,18 @@ impl std::fmt::Debug for Secret {
     }
 }
 
-/// Whether a server asks for certificates.
+/// Whether a server requests client certificates (`ssl.client.auth`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum ClientAuth {
     #[default]
     None,
-    /// Who has one shows it.
+    /// A client certificate is optional.
     Requested,
     Required,
 }
 
 impl SslSettings {
-    /// `said`: the value of a setting, if one is given or it has a default.
+    /// `get` returns a setting's configured or default value.
     pub(crate) fn of(said: impl Fn(&str) -> Option<String>) -> Result<Self, (&'static str, String)> {
         let said = |name: &str| said(name).filter(|text| !text.is_empty());
         let list = |name: &str| -> Vec<String> {
@@ -88,8 +88,8 @@ impl SslSettings {
         })
     }
 
-    /// A store is given as a file or as text. Where a listener gives it one way and the general settings
-    /// the other way, the listener's holds. `is_own`: whether the listener itself gives a setting.
+    /// A store is given as a file or as inline text. If a listener uses one form and the general settings the
+    /// other, the listener's wins. `is_own` returns whether a setting is listener-specific.
     pub(crate) fn prefer_own_stores(&mut self, is_own: impl Fn(&str) -> bool) {
         let (keys, trust) = (&mut self.key_store, &mut self.trust_store);
         let has_own_text = keys.key.0.is_some() && is_own("ssl.keystore.key")

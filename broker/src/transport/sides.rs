@@ -1,4 +1,4 @@
-//! What each side of a TLS connection goes by, from Kafka's settings.
+//! Builds the rustls server and client configurations from Kafka's settings.
 
 use std::sync::Arc;
 
@@ -34,9 +34,9 @@ impl ServerSide {
     }
 }
 
-/// Of a listener. It blocks.
+/// Builds a listener's configuration. Blocks on file I/O.
 pub(crate) fn server(settings: &SslSettings) -> Result<Arc<ServerSide>, StoreError> {
-    let identity = identity(settings)?.ok_or("there is no key").map_err(wrong("ssl.keystore.location"))?;
+    let identity = identity(settings)?.ok_or("no key store is configured").map_err(wrong("ssl.keystore.location"))?;
     let identity = Arc::new(SingleCertAndKey::from(identity));
     let (provider, versions) = (provider(settings)?, versions(settings)?);
     let (verifier, ticketer): (Arc<dyn ClientCertVerifier>, Arc<dyn ProducesTickets>) =
@@ -55,12 +55,12 @@ pub(crate) fn server(settings: &SslSettings) -> Result<Arc<ServerSide>, StoreErr
         let builder = builder.with_protocol_versions(&versions).map_err(wrong("ssl.cipher.suites"))?;
         let mut config =
             builder.with_client_cert_verifier(verifier.clone()).with_cert_resolver(identity.clone());
-        // What a session needs to be resumed its client keeps, so that any core can do it. And many a
-        // client's first request waits for a packet that follows the handshake.
+        // Resume sessions from client-held tickets, so that any core can do it. Always send one ticket,
+        // because many clients delay their first request until a packet follows the handshake.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.ticketer = ticketer.clone();
         config.send_tls13_tickets = 1;
-        // For `tls/records.rs`.
+        // `tls/records.rs` needs the traffic secrets.
         config.enable_secret_extraction = true;
         Ok(Arc::new(config))
     };
@@ -74,7 +74,8 @@ fn trusted_clients(settings: &SslSettings) -> Result<TrustStore, StoreError> {
     TrustStore::new(&trusted, Purpose::Client).map_err(wrong(TRUST_STORE))
 }
 
-/// What in a listener's trust store admits fewer or more clients than its owner may think. It blocks.
+/// Warns about entries of a listener's trust store that admit fewer or more clients than the operator may
+/// expect. Blocks on file I/O.
 pub(crate) fn trust_warnings(settings: &SslSettings) -> Result<Vec<String>, StoreError> {
     if settings.client_auth == ClientAuth::None {
         return Ok(Vec::new());
@@ -100,8 +101,8 @@ fn trust_warning(number: usize, der: &[u8]) -> Option<String> {
     })
 }
 
-/// Nobody looks at the certificate of a session that is resumed, and each one brings a ticket for the next: a certificate would
-/// never expire.
+/// Issues tickets that can never be resumed, for listeners with client certificates. A resumed session skips
+/// certificate verification and yields another ticket, so a certificate would otherwise never expire.
 #[derive(Debug)]
 struct VoidTickets;
 
@@ -124,9 +125,9 @@ impl ProducesTickets for VoidTickets {
 }
 
 const NOBODY_TRUSTED: &str =
-    "clients have to show certificates, but `ssl.truststore.location` does not say whose";
+    "client certificates are required, but `ssl.truststore.location` is not set";
 
-/// Of a client. Without a trust store it trusts whom the system does. It blocks.
+/// Builds a client's configuration. Without a trust store it uses the system's CAs. Blocks on file I/O.
 pub(crate) fn client(settings: &SslSettings) -> Result<Arc<ClientConfig>, StoreError> {
     let provider = provider(settings)?;
     let trusted =
@@ -149,12 +150,12 @@ fn wrong<E: ToString>(setting: &'static str) -> impl Fn(E) -> StoreError {
 }
 
 pub(super) fn good_ciphers() -> CryptoProvider {
-    // A client sends a key share for the first.
+    // A client sends a key share for the first group.
     let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
     CryptoProvider { kx_groups, ..aws_lc_rs::default_provider() }
 }
 
-/// With the ciphers that are wanted. Of those that Java has only the good ones are there.
+/// The provider with the configured cipher suites. Only the secure subset of Java's suites is available.
 fn provider(settings: &SslSettings) -> Result<CryptoProvider, StoreError> {
     let mut provider = good_ciphers();
     let wanted = &settings.cipher_suites;
@@ -164,7 +165,7 @@ fn provider(settings: &SslSettings) -> Result<CryptoProvider, StoreError> {
     if provider.cipher_suites.is_empty() {
         let known: Vec<_> =
             good_ciphers().cipher_suites.iter().map(|suite| java_name(suite.suite())).collect();
-        let message = format!("none of these is supported; there are {}", known.join(", "));
+        let message = format!("none of these is supported; the supported suites are {}", known.join(", "));
         return Err(StoreError::Setting("ssl.cipher.suites", message));
     }
     Ok(provider)
@@ -180,7 +181,7 @@ fn versions(settings: &SslSettings) -> Result<Vec<&'static SupportedProtocolVers
     let versions: Vec<_> =
         versions.into_iter().filter(|(name, _)| wanted(name)).map(|(_, version)| version).collect();
     if versions.is_empty() {
-        let message = "neither TLSv1.2 nor TLSv1.3: older ones are not safe, and not supported";
+        let message = "neither TLSv1.2 nor TLSv1.3 is enabled; older versions are insecure and not supported";
         return Err(StoreError::Setting("ssl.enabled.protocols", message.to_owned()));
     }
     Ok(versions)

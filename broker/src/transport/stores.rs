@@ -1,5 +1,5 @@
-//! Key stores and trust stores, from settings or files: PEM, PKCS12 or JKS. The format is recognized by the
-//! content, because `ssl.keystore.type` is wrong in many a configuration that Java accepts.
+//! Loads key stores and trust stores from settings or files: PEM, PKCS12 or JKS. The format is detected from
+//! the content, because `ssl.keystore.type` is wrong in many configurations that Java accepts.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use super::jks::{JavaStore, JksError};
 use super::settings::SslSettings;
 use super::{pem, pkcs8, pkcs12};
 
-/// What cannot be used, and why, for the person who made it.
+/// Why a store cannot be used, worded for the operator.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub(crate) enum StoreError {
     #[error("`{0}`: {1}")]
@@ -38,10 +38,10 @@ enum Content {
     Der(Certificates),
 }
 
-/// What becomes of the certificates that do not belong to the chain of a key.
+/// What to do with certificates that are not part of the key's chain.
 #[derive(PartialEq)]
 enum Unrelated {
-    /// Somebody put them beside the key: they may be cross-signed CAs that some peers need.
+    /// They were put next to the key deliberately, and may be cross-signed CAs that some peers need.
     Sent,
     /// They are other entries of the store.
     Dropped,
@@ -53,7 +53,7 @@ const KEY_STORE: &str = "ssl.keystore.location";
 const CERTIFICATES: &str = "ssl.truststore.certificates";
 const TRUST_STORE: &str = "ssl.truststore.location";
 
-/// Reads this side's own key with its certificate chain. None: it has none. It blocks.
+/// Reads this side's key and certificate chain; `None` if none is configured. Blocks on file I/O.
 pub(crate) fn identity(settings: &SslSettings) -> Result<Option<CertifiedKey>, StoreError> {
     let store = &settings.key_store;
     match (&store.key.0, &store.certificates.0, &store.location) {
@@ -72,7 +72,7 @@ pub(crate) fn identity(settings: &SslSettings) -> Result<Option<CertifiedKey>, S
     }
 }
 
-/// Reads the certificates by which clients or servers are trusted. None: no trust store is set. It blocks.
+/// Reads the trusted certificates; `None` if no trust store is configured. Blocks on file I/O.
 pub(crate) fn trusted(settings: &SslSettings, purpose: Purpose) -> Result<Option<Certificates>, StoreError> {
     let store = &settings.trust_store;
     let (setting, found) = match (&store.certificates.0, &store.location) {
@@ -92,7 +92,8 @@ pub(crate) fn trusted(settings: &SslSettings, purpose: Purpose) -> Result<Option
     Ok(Some(found))
 }
 
-/// Kafka refuses this, too. Whichever lost might be the one that was meant to restrict.
+/// The error for a store that is set both inline and as a file. Kafka rejects this too: the ignored one might
+/// be the more restrictive.
 fn ambiguous(setting: &'static str, other: &str) -> StoreError {
     StoreError::Setting(setting, format!("`{other}` is set as well: remove one of them"))
 }
@@ -136,7 +137,7 @@ impl StoreFile<'_> {
 
     #[allow(
         clippy::disallowed_methods,
-        reason = "keys are wherever their owner put them, in no data directory"
+        reason = "key stores are at configured paths, outside the data directories"
     )]
     fn read(&self) -> Result<Content, StoreError> {
         const PKCS7_SIGNED_DATA: &str = "1.2.840.113549.1.7.2";
@@ -171,7 +172,7 @@ impl StoreFile<'_> {
 
     fn java_error(&self, error: &JksError, password_setting: &str) -> StoreError {
         match error {
-            JksError::Damaged => self.error("it is a damaged or truncated Java key store"),
+            JksError::Damaged => self.error("it is a corrupt or truncated Java key store"),
             JksError::Password => self.error(&format!("it cannot be opened: is `{password_setting}` right?")),
             JksError::Jceks => {
                 let (path, converted) = (self.path.display(), self.path.with_extension("p12"));
@@ -201,20 +202,20 @@ fn der_certificates(mut bytes: &[u8]) -> Option<Certificates> {
     Some(certificates)
 }
 
-/// Pairs a key with its certificate, and puts the chain in the order that TLS wants.
+/// Pairs a key with its certificate, and puts the chain in the order that TLS requires.
 fn certified(
     key: Result<PrivateKeyDer<'static>, String>,
     certificates: &[CertificateDer<'_>],
     unrelated: Unrelated,
 ) -> Result<CertifiedKey, String> {
     let certificates: Option<Vec<_>> = certificates.iter().map(|it| Certificate::parse(it)).collect();
-    let mut certificates = certificates.ok_or("one of its certificates is damaged")?;
+    let mut certificates = certificates.ok_or("one of its certificates is corrupt")?;
     let leaf = certificates.iter().find(|it| !it.fields().is_ca()).or(certificates.first());
     let leaf = leaf.ok_or("there is no certificate in it")?;
-    // A key of an unsupported type fails in many ways; its certificate tells which type that is.
+    // A key of an unsupported type fails in many ways; its certificate shows which type it is.
     let explain = |why: String| leaf.check_handshake_key().err().unwrap_or(why);
     let key = any_supported_type(&key.map_err(explain)?).map_err(|_| {
-        explain("its private key is damaged, or does not belong to its certificate".to_owned())
+        explain("its private key is corrupt, or does not belong to its certificate".to_owned())
     })?;
     let own = certificates.iter().position(|it| it.is_for(&*key));
     let own =
@@ -328,7 +329,7 @@ mod tests {
         let trust_store = Store { certificates: Secret(Some(text)), ..Store::default() };
         let settings = SslSettings { key_store, trust_store, ..SslSettings::default() };
         let identity = identity(&settings).unwrap().unwrap();
-        // As Apache Kafka on Java names her.
+        // The name as Apache Kafka formats it in Java.
         let named =
             "1.2.840.113549.1.9.1=#1611616c696365406578616d706c652e6f7267,CN=alice,O=Mill\\, Inc,C=DE";
         assert_eq!(subject(&identity.cert[0]).unwrap(), named);

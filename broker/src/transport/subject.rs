@@ -1,4 +1,5 @@
-//! The subject of a certificate as Java writes it, which is what Kafka's rules and users' names go by.
+//! Formats a certificate's subject as Java does, since Kafka's principal names and mapping rules use that
+//! form.
 
 use std::fmt::Write;
 
@@ -8,7 +9,7 @@ use x509_parser::der_parser::asn1_rs::{Tag, ToDer};
 use x509_parser::prelude::FromDer;
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
-/// RFC 2253's own names; others are written as numbers.
+/// The attribute names of RFC 2253. Other attributes are written as OIDs.
 const KEYWORDS: &[(&str, &str)] = &[
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
@@ -21,7 +22,7 @@ const KEYWORDS: &[(&str, &str)] = &[
     ("0.9.2342.19200300.100.1.1", "UID"),
 ];
 
-/// `CN=eve,O=Mill\, Inc,C=DE`: the last part first.
+/// The subject with its last component first, such as `CN=eve,O=Mill\, Inc,C=DE`.
 pub(crate) fn subject(certificate: &CertificateDer<'_>) -> Result<String, String> {
     let (_, certificate) = X509Certificate::from_der(certificate).map_err(|error| error.to_string())?;
     Ok(distinguished_name(certificate.subject()))
@@ -37,7 +38,7 @@ pub(super) fn distinguished_name(name: &X509Name<'_>) -> String {
     parts.join(",")
 }
 
-/// The most specific one, if there are several.
+/// The common name; the most specific one if there are several.
 pub(super) fn common_name(name: &X509Name<'_>) -> Option<String> {
     let value = name.iter_common_name().last()?.attr_value();
     text(value.tag(), value.data)
@@ -51,8 +52,8 @@ fn pair(attribute: &AttributeTypeAndValue<'_>) -> String {
         return format!("{keyword}={}", escaped(&text));
     }
     let mut pair = format!("{number}=#");
-    for byte in value.to_der_vec().expect("a vector takes all") {
-        write!(pair, "{byte:02x}").expect("a text takes all");
+    for byte in value.to_der_vec().expect("writing to a Vec cannot fail") {
+        write!(pair, "{byte:02x}").expect("writing to a String cannot fail");
     }
     pair
 }

@@ -1,4 +1,4 @@
-//! Whole handshakes between this crate's client and server, with the certificates that `make.sh` writes.
+//! Complete handshakes between this crate's client and server, with the certificates that `make.sh` writes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +40,7 @@ fn requiring(trusted: &str) -> SslSettings {
     SslSettings { client_auth: ClientAuth::Required, ..settings("plain", trusted) }
 }
 
-/// The group that was agreed on, or the first error of either side.
+/// Runs a handshake. Returns the negotiated group, or the first error of either side.
 fn shake_hands(client: Arc<ClientConfig>, server: &ServerSide, host: &str) -> Result<NamedGroup, String> {
     let mut client = ClientConnection::new(client, host.to_owned().try_into().unwrap()).unwrap();
     let (mut hello, mut acceptor) = (Vec::new(), Acceptor::default());
@@ -65,7 +65,7 @@ fn shake_hands(client: Arc<ClientConfig>, server: &ServerSide, host: &str) -> Re
     Ok(to.negotiated_key_exchange_group().unwrap().name())
 }
 
-/// `expected`: part of the error, or [`ACCEPTED`].
+/// `expected` is a part of the error, or [`ACCEPTED`].
 #[track_caller]
 fn check(client: &SslSettings, server: &SslSettings, host: &str, expected: &str) {
     let side = sides::server(server).unwrap();
@@ -76,7 +76,8 @@ fn check(client: &SslSettings, server: &SslSettings, host: &str, expected: &str)
     }
 }
 
-/// Rows of the certificate that is shown, the trust store, and the outcome, which is the same on both sides.
+/// Checks rows of presented certificate, trust store and expected outcome, for both client and server
+/// certificates.
 #[track_caller]
 fn check_both_sides(rows: &[(&str, &str, &str)]) {
     for (shown, trusted, expected) in rows {

@@ -1,7 +1,7 @@
-//! A connection over a connection, encrypted.
+//! A TLS connection on top of a plain connection.
 //!
-//! While nothing comes it holds no buffer. Handshakes are computed on helper threads, so that thousands of newcomers do not hold up
-//! whoever is served already.
+//! An idle connection holds no buffer. Handshakes are computed on helper threads, so that thousands of new
+//! clients do not delay established ones.
 
 use std::cell::{Cell, RefCell};
 use std::io::{self, IoSlice};
@@ -27,38 +27,38 @@ pub(crate) mod content;
 mod handshake;
 mod records;
 
-/// What is read before it is decrypted.
+/// Most bytes read before they are decrypted.
 const PIECE_BYTES: usize = 256 << 10;
-/// What is encrypted before it is sent: as much.
+/// Most records encrypted before they are sent, which amounts to the same size.
 const PIECE_RECORDS: usize = 16;
-/// How long a farewell may take that nobody waits for.
+/// The timeout for sending the closing alert in the background.
 const FAREWELL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Tls {
     under: Rc<dyn Conn>,
-    /// None: it is closed, or another core has gone on with it.
+    /// `None` once the connection is closed or has migrated to another core.
     session: RefCell<Option<Session>>,
     is_sending: Cell<bool>,
 }
 
-/// A connection's keys, and what it has heard and not handed on: all that another core needs to go on with it.
+/// A connection's keys and buffered input: everything that another core needs to take it over.
 pub(crate) struct Session {
     records: Box<Records>,
     certificate: Option<CertificateDer<'static>>,
-    /// Still encrypted: a record that is not whole, or those that the reader had no room for.
+    /// Encrypted input: an incomplete record, or records that did not fit into the reader's buffer.
     heard: BytesMut,
-    /// The rest of a record that the reader had room for only a part of.
+    /// The rest of a decrypted record that fit only partly into the reader's buffer.
     plain: Bytes,
 }
 
 impl Tls {
-    /// As the one that was connected to.
+    /// Performs the server side of the handshake.
     pub(crate) async fn accept(under: Rc<dyn Conn>, side: Arc<ServerSide>) -> io::Result<Rc<Self>> {
         let mut heard = BytesMut::new();
         hear_more(&*under, &mut heard).await?;
         if ContentType::from(heard[0]) != ContentType::Handshake {
             return Err(io::Error::other(
-                "the client does not speak TLS: its `security.protocol` must say so",
+                "the client does not speak TLS: set its `security.protocol` to SSL or SASL_SSL",
             ));
         }
         let config = choose_config(&*under, &side, &mut heard).await?;
@@ -66,7 +66,7 @@ impl Tls {
         Self::shake_hands(under, Box::new(handshake), heard).await
     }
 
-    /// As the one that connects. `name`: whom it means.
+    /// Performs the client side of the handshake. `name` is the expected server name.
     pub(crate) async fn connect(
         under: Rc<dyn Conn>,
         config: Arc<ClientConfig>,
@@ -102,18 +102,19 @@ impl Tls {
         Ok(Rc::new(Self::resume(under, Session { records, certificate, heard, plain: Bytes::new() })))
     }
 
-    /// Goes on with what another core began.
+    /// Continues an established session, such as one from another core.
     pub(crate) fn resume(under: Rc<dyn Conn>, session: Session) -> Self {
         Self { under, session: RefCell::new(Some(session)), is_sending: Cell::new(false) }
     }
 
-    /// Lets another core go on. No read or write may be under way or follow.
+    /// Releases the socket and session for migration to another core. No read or write may be in progress or
+    /// follow.
     pub(crate) fn depart(&self) -> io::Result<(Socket, Session)> {
         let socket = self.under.release()?;
         Ok((socket, self.session.take().ok_or(io::ErrorKind::NotConnected)?))
     }
 
-    /// The other side's certificate, if it has shown one.
+    /// The peer's certificate, if it presented one.
     pub(crate) fn certificate(&self) -> Option<CertificateDer<'static>> {
         self.session.borrow().as_ref()?.certificate.clone()
     }
@@ -125,7 +126,7 @@ impl Tls {
                 let mut session = self.session.borrow_mut();
                 let Some(session) = session.as_mut() else { return Ok(0) };
                 session.decrypt(into);
-                // What came before a fault is as good as ever.
+                // Data that was decrypted before an error is still valid, so return it first.
                 if into.len() > before || session.records.has_ended().map_err(io::Error::other)? {
                     return Ok(into.len() - before);
                 }
@@ -137,7 +138,7 @@ impl Tls {
         }
     }
 
-    /// Encrypts as much as is sent at once, and leaves the rest.
+    /// Encrypts up to `CHUNK_RECORDS` records from the front of `plain`.
     fn encrypt(&self, plain: &mut &mut [IoSlice<'_>]) -> io::Result<Vec<Bytes>> {
         let mut session = self.session.borrow_mut();
         let session = session.as_mut().ok_or(io::ErrorKind::NotConnected)?;
@@ -149,7 +150,7 @@ impl Tls {
     }
 }
 
-/// Reads until the ClientHello is complete, and leaves it in `heard`. A malformed one is left to the
+/// Reads until the ClientHello is complete, and leaves it in `received`. A malformed one is left to the
 /// handshake, which sends the alert.
 async fn choose_config(
     under: &dyn Conn,
@@ -183,9 +184,10 @@ async fn hear_more(under: &dyn Conn, heard: &mut BytesMut) -> io::Result<()> {
 }
 
 impl Session {
-    /// Decrypts what was heard, as far as there is room for it.
+    /// Decrypts buffered records into `into`, as far as its capacity allows.
     fn decrypt(&mut self, into: &mut BytesMut) {
-        // A reader's buffer that grew would be copied whole. Who brings no room gets all there is.
+        // Never grow the reader's buffer, which would copy it. A reader without spare capacity gets
+        // everything.
         let len_max = if into.capacity() > into.len() { into.capacity() } else { usize::MAX };
         into.extend_from_slice(&self.plain.split_to(self.plain.len().min(len_max - into.len())));
         while into.len() < len_max
@@ -201,8 +203,8 @@ impl Session {
         }
     }
 
-    /// What there is of the next record, with room for as many more as fill the reader's, the last one whole. No room for a reader
-    /// who has none, until a record has begun.
+    /// Takes the input buffer, sized for enough complete records to fill the reader's capacity. If the reader
+    /// has no capacity, nothing is allocated until a record starts to arrive.
     fn room_to_hear(&mut self, readers_room: usize) -> BytesMut {
         let begun = std::mem::take(&mut self.heard);
         let is_quiet = begun.is_empty() && readers_room == 0;
@@ -216,7 +218,8 @@ impl Session {
     }
 }
 
-/// What a session has heard, while more is read behind it. It goes back however the read ends: one that is dropped loses nothing.
+/// The session's input buffer, borrowed during a read. It is returned on drop, so a cancelled read loses
+/// nothing.
 struct Lent<'a> {
     bytes: BytesMut,
     from: &'a Tls,
@@ -235,7 +238,8 @@ impl Conn for Tls {
         Box::pin(self.read_some(into))
     }
 
-    /// They are more on the wire; but some of them may be here already.
+    /// Waits for `bytes` minus those already buffered. Ciphertext is longer than plaintext, so this may
+    /// complete early.
     fn arrived(&self, bytes: usize) -> LocalFuture<'_, ()> {
         let here = self.session.borrow().as_ref().map_or(bytes, |it| it.heard.len() + it.plain.len());
         match bytes.saturating_sub(here) {
@@ -262,7 +266,7 @@ impl Conn for Tls {
         self.under.peer_is_done()
     }
 
-    /// Says so first, or some clients take it for an attack.
+    /// Sends a closing alert first, because some clients otherwise suspect a truncation attack.
     fn close(&self) {
         let Some(session) = self.session.take() else { return };
         let mut farewell = session.records.farewell().filter(|_| !self.is_sending.get()).unwrap_or_default();
@@ -282,7 +286,7 @@ impl Conn for Tls {
         );
     }
 
-    /// See [`Tls::depart`].
+    /// Unsupported; use [`Tls::detach`].
     fn release(&self) -> io::Result<Socket> {
         Err(io::ErrorKind::Unsupported.into())
     }

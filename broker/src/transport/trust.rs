@@ -1,4 +1,4 @@
-//! How rustls verifies the other side: its certificate, and its signature on the handshake.
+//! The rustls verifiers for a peer's certificate and its handshake signature.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
@@ -16,17 +16,17 @@ use super::failure::rejection;
 use super::host_name;
 use super::settings::ClientAuth;
 
-/// What a server asks of its clients.
+/// Verifies client certificates on a server.
 #[derive(Debug)]
 pub(super) struct Clients {
     store: TrustStore,
-    /// Sent to clients, which choose their certificate by them.
+    /// The trusted subjects, sent to clients so that they can choose a certificate.
     subjects: Vec<DistinguishedName>,
     auth: ClientAuth,
     signatures: Signatures,
 }
 
-/// What a client asks of its server.
+/// Verifies the server's certificate on a client.
 #[derive(Debug)]
 pub(super) struct Servers {
     store: TrustStore,
@@ -137,7 +137,7 @@ impl ServerCertVerifier for Servers {
 }
 
 impl Signatures {
-    /// Without ML-DSA, whose certificates are not accepted.
+    /// The supported schemes, except ML-DSA, whose certificates are not accepted.
     fn schemes(&self) -> Vec<SignatureScheme> {
         use SignatureScheme::{ML_DSA_44, ML_DSA_65, ML_DSA_87};
         let mut schemes = self.0.supported_schemes();

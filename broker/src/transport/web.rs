@@ -1,4 +1,4 @@
-//! What settings name by a URL: a file, or something small on a web server. It blocks.
+//! Reads small resources that settings name by URL, from a file or a web server. All functions block.
 #![allow(clippy::disallowed_methods, reason = "runs on a helper thread")]
 
 mod connector;
@@ -18,10 +18,10 @@ use connector::TlsConnector;
 
 const BYTES_MAX: u64 = 1 << 20;
 
-/// Of `file:`, `http:` and `https:`. If `https` names no trust store, the system's is used.
+/// Reads a `file:`, `http:` or `https:` URL. If `https` has no trust store, the system's is used.
 pub(crate) fn read(url: &str, https: &SslSettings, patience: Duration) -> Result<Vec<u8>, String> {
     if let Some(path) = url.strip_prefix("file:") {
-        // With a host between two slashes, which is nobody.
+        // Accept `file:///path`, whose host part is empty.
         let path = path.strip_prefix("//").unwrap_or(path);
         return std::fs::read(path).map_err(|error| format!("cannot read {path}: {error}"));
     }
@@ -39,7 +39,7 @@ pub(crate) fn check(url: &str, https: &SslSettings) -> Result<(), String> {
     Ok(())
 }
 
-/// Sends a form as a client that has a name and a password.
+/// Posts a form with HTTP Basic authentication.
 pub(crate) fn post_form(
     url: &str,
     https: &SslSettings,
@@ -67,7 +67,7 @@ fn body(url: &str, answer: Result<Response<Body>, ureq::Error>) -> Result<Vec<u8
     let said = |error: ureq::Error| {
         let shown = without_secrets(url);
         match error {
-            // These two quote a URL.
+            // Do not print these two errors, because they quote the URL with its secrets.
             ureq::Error::RequireHttpsOnly(_) => format!("cannot read {shown}: it redirects to plain HTTP"),
             ureq::Error::BadUri(_) => format!("cannot read {shown}: invalid URL"),
             error => format!("cannot read {shown}: {error}"),

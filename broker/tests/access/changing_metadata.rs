@@ -81,7 +81,7 @@ fn a_topic_that_is_being_created_is_not_deleted_without_the_right() {
 fn an_id_that_cannot_be_authorized_does_not_reach_the_controller() {
     let mut setup = Setup::new("access-delete-id", &["DESCRIBE"]);
     let topics = vec![DeleteTopicState { name: None, topic_id: Uuid([7; 16]) }];
-    // The controller would say REQUEST_TIMED_OUT.
+    // The controller would return REQUEST_TIMED_OUT.
     let request = DeleteTopicsRequest { topics, timeout_ms: 0, ..Default::default() };
     let response: DeleteTopicsResponse = setup.application.ask(6, &request);
     assert_eq!(ErrorCode(response.responses[0].error_code), ErrorCode::UNKNOWN_TOPIC_ID);

@@ -1,4 +1,4 @@
-//! A request of each API, about things that are there and need a right.
+//! A request for each API, on resources that exist and require a permission.
 
 use std::fmt::Debug;
 
@@ -13,19 +13,19 @@ use crate::wire::{Wire, batch_of, fetch_request, produce_request};
 pub(crate) const TOPIC: &str = "orders";
 pub(crate) const GROUP: &str = "billing";
 pub(crate) const TRANSACTION: &str = "transfer";
-/// With a member that reads the topic.
+/// A group with a member that subscribes to the topic.
 const MEMBERS: &str = "members";
 const TIMEOUT_MS: i32 = 10_000;
-/// A producer's id that was never given out.
+/// A producer id that was never allocated.
 const NOBODY: i64 = 1 << 40;
 
-/// Says what came of it.
+/// Sends a request and returns the response's debug output.
 type Ask = dyn Fn(&mut Wire, u8) -> String;
 
-/// Something that is asked by callers with more and fewer rights.
+/// A request that is sent by callers with different permissions.
 pub(crate) struct Question {
     pub(crate) api: &'static str,
-    /// Over a connection, by the caller of a number.
+    /// Takes a connection and the caller's number.
     pub(crate) ask: Box<Ask>,
 }
 
@@ -44,7 +44,7 @@ fn s(text: &str) -> String {
     text.to_owned()
 }
 
-/// All that the requests are about.
+/// Creates the resources that the requests refer to.
 pub(crate) fn prepare(home: &mut Wire) {
     home.create_topic(TOPIC, 1);
     for (key, key_type) in [(GROUP, 0), (TRANSACTION, 1)] {
@@ -107,7 +107,7 @@ fn add_partitions(producer_id: i64) -> AddPartitionsToTxnRequest {
     }
 }
 
-/// One of each API at least.
+/// At least one probe for each API.
 pub(crate) fn all() -> Vec<Question> {
     let mut all = of_readers_and_writers();
     all.extend(of_groups());
@@ -151,7 +151,7 @@ fn of_readers_and_writers() -> Vec<Question> {
     ]
 }
 
-/// Of a producer that nobody knows.
+/// A transactional batch from an unknown producer.
 fn transactional_batch() -> Vec<u8> {
     let header = BatchHeader {
         transactional: true,
@@ -226,7 +226,7 @@ fn of_groups() -> Vec<Question> {
 
 fn of_transactions() -> Vec<Question> {
     let introduce = |id: Option<&'static str>| {
-        // With an epoch and no id it makes no sense, and changes nothing.
+        // An epoch without a producer id is invalid, so the request changes nothing.
         move |_| InitProducerIdRequest {
             transactional_id: id.map(s),
             producer_id: -1,
@@ -350,7 +350,7 @@ fn of_topics() -> Vec<Question> {
     ]
 }
 
-/// Of a topic, a group and the cluster.
+/// The config resources of a topic, a group and the cluster.
 const CONFIGURED: [(i8, &str); 3] = [(2, TOPIC), (32, GROUP), (4, "")];
 
 fn of_settings() -> Vec<Question> {

@@ -17,12 +17,12 @@ pub(crate) const TOPIC: &str = "payments";
 pub(crate) const OPEN: i64 = 9;
 pub(crate) const LAST_STABLE_OFFSET: i64 = 7;
 pub(crate) const HIGH_WATERMARK: i64 = 10;
-/// What a reader of committed records keeps.
+/// The values that a `read_committed` consumer returns.
 pub(crate) const COMMITTED: [&str; 4] = ["0", "2", "3", "6"];
-/// Each batch is so much younger than the one before it.
+/// The timestamp difference between consecutive batches.
 pub(crate) const TIME_STEP_MS: i64 = 1000;
 
-/// What lies at an offset, and whose it is.
+/// The kind of a batch, with its producer id.
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
     Plain,
@@ -31,7 +31,7 @@ enum Kind {
     Commit(i64),
 }
 
-/// From offset 1 on.
+/// The batches from offset 1 on.
 const BATCHES: [Kind; 9] = [
     Kind::InTransaction(7),
     Kind::InTransaction(8),
@@ -44,7 +44,7 @@ const BATCHES: [Kind; 9] = [
     Kind::Commit(7),
 ];
 
-/// Ours makes the topic, and then knows nothing of what is in its log.
+/// Creates the topic with Millstream, removes all its derived files, and appends the batches to the segment.
 pub(crate) fn make(folder: &Folder, settings: &str) {
     let broker = Started::on(folder, settings);
     let mut wire = Wire::connect(broker.listening()[0]);
@@ -57,11 +57,11 @@ pub(crate) fn make(folder: &Folder, settings: &str) {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if name.starts_with("millstream-") || name.ends_with("-checkpoint") || name == ".kafka_cleanshutdown"
         {
-            fs::remove_file(&path).expect("a file that only saves time");
+            fs::remove_file(&path).expect("a derived file can be removed");
         }
     }
     let partition = data.join(format!("{TOPIC}-0"));
-    for entry in fs::read_dir(&partition).expect("the partition's folder") {
+    for entry in fs::read_dir(&partition).expect("the partition's directory") {
         let path = entry.expect("an entry").path();
         if path.extension().is_some_and(|kind| kind != "log" && kind != "metadata") {
             fs::remove_file(&path).expect("an index");
@@ -95,7 +95,7 @@ fn batch(offset: i64, kind: Kind) -> Vec<u8> {
     };
     let mut builder = BatchBuilder::new(header);
     let (key, value) = match marker {
-        Some(marker) => (Some(marker.key().to_vec()), marker.value().expect("a marker has one")),
+        Some(marker) => (Some(marker.key().to_vec()), marker.value().expect("a marker has a value")),
         None => (None, offset.to_string().into_bytes()),
     };
     builder.append(offset * TIME_STEP_MS, key.as_deref(), Some(&value), &[]).expect("one record fits");

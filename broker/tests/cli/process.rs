@@ -1,4 +1,4 @@
-//! Brokers and commands as processes of their own.
+//! Runs brokers and CLI commands as child processes.
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,
@@ -12,19 +12,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::{env, fs, process};
 
-/// A broker with a data directory of its own, both gone in the end.
+/// A broker with its own data directory. Dropping it kills the process and removes the directory.
 pub(crate) struct Broker {
     process: Child,
-    /// Kept open: a broker may go on talking.
+    /// Kept open, because the broker may print more.
     _stdout: BufReader<ChildStdout>,
     pub(crate) address: String,
     pub(crate) folder: Folder,
 }
 
-/// Empty at first, gone in the end.
+/// An initially empty temporary directory, removed on drop.
 pub(crate) struct Folder(PathBuf);
 
-/// What a command left.
+/// The exit code and output of a command.
 #[derive(Debug)]
 pub(crate) struct Done {
     pub(crate) code: i32,
@@ -32,7 +32,7 @@ pub(crate) struct Done {
     pub(crate) err: String,
 }
 
-/// Another program may take a port between our finding it free and the broker's binding it.
+/// Another program may take a free port before the broker binds it.
 const ATTEMPTS: usize = 5;
 
 impl Broker {
@@ -40,12 +40,12 @@ impl Broker {
         Self::start_with(Folder::new(name), &[])
     }
 
-    /// With the data that is there already.
+    /// Starts a broker on an existing directory.
     pub(crate) fn start_on(folder: Folder) -> Self {
         Self::start_with(folder, &[])
     }
 
-    /// With settings, as KEY=VALUE.
+    /// Starts a broker with settings given as KEY=VALUE.
     pub(crate) fn start_with(folder: Folder, settings: &[&str]) -> Self {
         for _ in 0..ATTEMPTS {
             let address = free_address();
@@ -53,22 +53,22 @@ impl Broker {
                 return Self { process, _stdout: stdout, address, folder };
             }
             let log = folder.log();
-            assert!(log.contains("in use"), "the broker ended: {log}");
+            assert!(log.contains("in use"), "the broker exited: {log}");
         }
-        panic!("{ATTEMPTS} ports were free and then taken");
+        panic!("{ATTEMPTS} free ports were taken before the broker could bind them");
     }
 
-    /// Runs a command on this broker.
+    /// Runs a command against this broker.
     pub(crate) fn run(&self, arguments: &[&str], input: &[u8]) -> Done {
         run(&[arguments, &["--bootstrap", &self.address]].concat(), input)
     }
 
-    /// The same, still running, with all of its ends in our hands.
+    /// Spawns a command against this broker, with all standard streams piped.
     pub(crate) fn begin(&self, arguments: &[&str]) -> Child {
         begin(&[arguments, &["--bootstrap", &self.address]].concat())
     }
 
-    /// Of a command that has to succeed.
+    /// Runs a command that must succeed, and returns its standard output.
     #[track_caller]
     pub(crate) fn says(&self, arguments: &[&str], input: &str) -> String {
         let done = self.run(arguments, input.as_bytes());
@@ -80,7 +80,7 @@ impl Broker {
         self.process.id().to_string()
     }
 
-    /// Stops it as an operator (TERM) or a crash (KILL) would, and leaves its data.
+    /// Stops the broker with a signal (TERM or KILL) and returns its directory.
     pub(crate) fn stop(mut self, signal: &str) -> Folder {
         let sent = Command::new("kill").args([format!("-{signal}"), self.pid()]).status();
         assert!(sent.unwrap().success());
@@ -97,7 +97,7 @@ impl Drop for Broker {
     }
 }
 
-/// None if it ended before it listened.
+/// Returns `None` if the broker exited before it was listening.
 fn spawn(folder: &Folder, address: &str, settings: &[&str]) -> Option<(Child, BufReader<ChildStdout>)> {
     let mut process = millstream()
         .args(["start", "--dev", "--shards", "2", "--listen", address, "--data-dir"])
@@ -119,7 +119,7 @@ fn spawn(folder: &Folder, address: &str, settings: &[&str]) -> Option<(Child, Bu
     Some((process, stdout))
 }
 
-/// Where nobody listens right now.
+/// A loopback address that is currently unused.
 pub(crate) fn free_address() -> String {
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     format!("127.0.0.1:{port}")
@@ -153,7 +153,7 @@ impl Drop for Folder {
     }
 }
 
-/// The binary under test, without what the tester's own shell says to it.
+/// The binary under test, without the `MILLSTREAM_*` variables of the test's environment.
 pub(crate) fn millstream() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
     let variables = env::vars_os().map(|(name, _)| name);
@@ -171,14 +171,15 @@ fn begin(arguments: &[&str]) -> Child {
 
 pub(crate) fn run(arguments: &[&str], input: &[u8]) -> Done {
     let mut process = begin(arguments);
-    // Our inputs fit into a pipe, or the command reads all before it writes. One that refuses its arguments reads none.
+    // This cannot deadlock: the inputs fit into a pipe, or the command reads everything before it writes. A
+    // command that rejects its arguments reads nothing.
     let _ = process.stdin.take().unwrap().write_all(input);
     let output = process.wait_with_output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     Done { code: output.status.code().unwrap(), out: text(output.stdout), err: text(output.stderr) }
 }
 
-/// A command on a path.
+/// Runs a command that takes a path instead of a broker address.
 pub(crate) fn offline(arguments: &[&str], path: &Path) -> Done {
     run(&[arguments, &[path.to_str().unwrap()]].concat(), b"")
 }

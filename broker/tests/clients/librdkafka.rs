@@ -1,4 +1,4 @@
-//! librdkafka, the client under most languages' clients.
+//! Checks with librdkafka, on which the clients of most languages are built.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ fn new_records_reach_a_waiting_consumer(bootstrap: &str) {
     assert!(matches!(end, Some(Err(KafkaError::PartitionEOF(0)))), "nothing new yet");
     let new = vec![Said { value: Some(b"news".to_vec()), ..varied(1, 1)[0][0].clone() }];
     produce(bootstrap, "places", "none", &vec![new.clone()]);
-    let message = waiting.poll(PATIENCE).expect("the news comes").expect("without an error");
+    let message = waiting.poll(PATIENCE).expect("the new record arrives").expect("without an error");
     assert_eq!(heard(&message), new[0]);
 }
 
@@ -97,13 +97,13 @@ pub(crate) fn deleted_topics_are_gone(bootstrap: &str) {
     produce(bootstrap, "short-lived", "none", &varied(3, 10));
     let deleted =
         block_on(admin(bootstrap).delete_topics(&["short-lived", "never-was"], &AdminOptions::new()));
-    let deleted = deleted.expect("an answer");
+    let deleted = deleted.expect("a response");
     assert_eq!(deleted[0].as_ref().map_err(|error| error.1.to_string()).expect("deleted"), "short-lived");
-    assert!(deleted[1].is_err(), "a topic that never was cannot be deleted");
+    assert!(deleted[1].is_err(), "deleting an unknown topic must fail");
     let listed = consumer(bootstrap).fetch_metadata(None, PATIENCE).expect("metadata");
     assert!(listed.topics().iter().all(|topic| topic.name() != "short-lived"));
 
-    // The name can be used again, and nothing of the past is left in it.
+    // The name can be reused, and the new topic is empty.
     create(bootstrap, "short-lived", 1, &[]);
     let (low, high) = consumer(bootstrap).fetch_watermarks("short-lived", 0, PATIENCE).expect("watermarks");
     assert_eq!((low, high), (0, 0));
@@ -114,11 +114,11 @@ pub(crate) fn create(bootstrap: &str, topic: &str, partitions: i32, settings: &[
     for (name, value) in settings {
         new = new.set(name, value);
     }
-    let created = block_on(admin(bootstrap).create_topics([&new], &AdminOptions::new())).expect("an answer");
+    let created = block_on(admin(bootstrap).create_topics([&new], &AdminOptions::new())).expect("a response");
     created[0].as_ref().map_err(|(topic, error)| format!("{topic}: {error}")).expect("created");
 }
 
-/// Idempotently, with acks=all.
+/// Produces idempotently, with acks=all.
 ///
 /// # Panics
 /// If any record is not acknowledged.
@@ -127,7 +127,7 @@ pub(crate) fn produce(bootstrap: &str, topic: &str, codec: &str, all: &ByPartiti
     assert!(refused.is_empty(), "{codec} to {topic}: {} not acknowledged: {}", refused.len(), refused[0]);
 }
 
-/// The errors of those that were not acknowledged.
+/// Returns the errors of the records that were not acknowledged.
 fn try_produce(bootstrap: &str, topic: &str, codec: &str, all: &ByPartition) -> Vec<String> {
     let producer: ThreadedProducer<Reports> = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)
@@ -144,15 +144,15 @@ fn try_produce(bootstrap: &str, topic: &str, codec: &str, all: &ByPartition) -> 
             producer
                 .send(record(topic, index as i32, said))
                 .map_err(|(error, _)| error)
-                .expect("room in the queue");
+                .expect("the producer's queue has space");
         }
     }
-    producer.flush(PATIENCE).expect("everything is answered");
+    producer.flush(PATIENCE).expect("all records get a delivery report");
     let refused = producer.client().context().refused.lock();
     refused.expect("no report panicked").clone()
 }
 
-/// What the producer was told of records that were not acknowledged.
+/// Collects the errors from delivery reports.
 #[derive(Default)]
 struct Reports {
     refused: std::sync::Mutex<Vec<String>>,
@@ -184,7 +184,7 @@ fn record<'a>(topic: &'a str, index: i32, said: &'a Said) -> BaseRecord<'a, [u8]
     record
 }
 
-/// All partitions of as many as expected, from the beginning to the end.
+/// Consumes, from start to end, as many partitions as `expected` has.
 pub(crate) fn consume(bootstrap: &str, topic: &str, expected: &ByPartition) -> ByPartition {
     let mut assignment = TopicPartitionList::new();
     for index in 0..expected.len() {
@@ -193,12 +193,12 @@ pub(crate) fn consume(bootstrap: &str, topic: &str, expected: &ByPartition) -> B
     consume_assigned(bootstrap, &assignment)
 }
 
-/// One partition from an offset to the end.
+/// Consumes one partition from an offset to the end.
 fn consume_from(bootstrap: &str, topic: &str, index: i32, offset: Offset) -> Vec<Said> {
     consume_assigned(bootstrap, &at(topic, index, offset)).remove(0)
 }
 
-/// Until the end of each has been reached.
+/// Consumes each assigned partition to its end.
 fn consume_assigned(bootstrap: &str, assignment: &TopicPartitionList) -> ByPartition {
     let consumer = consumer(bootstrap);
     consumer.assign(assignment).expect("an assignment");

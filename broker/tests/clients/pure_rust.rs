@@ -1,4 +1,4 @@
-//! rskafka: shares no code with librdkafka, so that an agreement of the two is worth something.
+//! Checks with rskafka. It shares no code with librdkafka, so agreement between the two is meaningful.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ pub(crate) fn what_is_produced_is_consumed_by_both(bootstrap: &str) {
         assert_same(&librdkafka::consume(bootstrap, &topic, &all), &all);
         run(delete(bootstrap, &topic));
 
-        // And the other way round.
+        // The reverse: librdkafka produces and rskafka consumes.
         let crossed = format!("crossed-{name}");
         librdkafka::create(bootstrap, &crossed, PARTITIONS as i32, &[]);
         librdkafka::produce(bootstrap, &crossed, name, &all);
@@ -84,7 +84,7 @@ pub(crate) fn records_are_deleted_up_to_an_offset(bootstrap: &str) {
         assert_eq!(partition.get_offset(OffsetAt::Timestamp(time)).await.expect("an offset"), 60);
         assert_eq!(fetch_all(&partition, 40).await, all[0][40..]);
         let refused = partition.fetch_records(39, 1..FETCH_BYTES, 100).await;
-        assert!(refused.is_err_and(|error| error.to_string().contains("OffsetOutOfRange")), "39 is no more");
+        assert!(refused.is_err_and(|error| error.to_string().contains("OffsetOutOfRange")), "offset 39 is deleted");
     });
 }
 
@@ -106,7 +106,7 @@ async fn partition(client: &Client, topic: &str, index: usize) -> PartitionClien
     client.expect("a partition with a leader")
 }
 
-/// From an offset to the end, with no gap.
+/// Fetches from an offset to the end, and checks that there is no gap.
 async fn fetch_all(partition: &PartitionClient, from: i64) -> Vec<Said> {
     let mut found = Vec::new();
     loop {

@@ -1,6 +1,6 @@
-//! What is produced, as values to compare.
+//! Test records, as client-independent values that can be compared.
 
-/// By the names that clients configure them with.
+/// The compression codecs, by their names in client configuration.
 #[allow(dead_code, reason = "one test binary uses it")]
 pub(crate) const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
@@ -8,9 +8,9 @@ pub(crate) const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Said {
     pub(crate) key: Option<Vec<u8>>,
-    /// None: a tombstone.
+    /// `None` is a tombstone.
     pub(crate) value: Option<Vec<u8>>,
-    /// Sorted by name, each with a value: what every client can say.
+    /// Sorted by name and never null, so that every client can represent them.
     pub(crate) headers: Vec<(String, Vec<u8>)>,
     pub(crate) timestamp_ms: i64,
 }
@@ -20,8 +20,8 @@ pub(crate) type ByPartition = Vec<Vec<Said>>;
 
 const NOON_MS: i64 = 1_780_000_000_000;
 
-/// Of every kind: with and without key, value and headers, empty and null, text and noise, small and not
-/// so small.
+/// Generates records of every kind: with and without key, value and headers; empty and null; text and random
+/// bytes; small and large.
 pub(crate) fn varied(partitions: usize, each: usize) -> ByPartition {
     (0..partitions).map(|partition| (0..each).map(|at| one(partition, at)).collect()).collect()
 }
@@ -59,7 +59,7 @@ fn one(partition: usize, at: usize) -> Said {
 }
 
 /// # Panics
-/// With the first place where they differ, not with all that was said.
+/// If the records differ. The message shows only the first difference.
 pub(crate) fn assert_same(found: &ByPartition, expected: &ByPartition) {
     assert_eq!(found.len(), expected.len(), "partitions");
     for (partition, (found, expected)) in found.iter().zip(expected).enumerate() {

@@ -1,5 +1,5 @@
-//! Bodies that no client sends, for every API and version advertised: noise, and good requests whose lengths
-//! and counts lie.
+//! Invalid request bodies for every advertised API and version: random bytes, and valid requests with
+//! falsified lengths and counts.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,18 +12,18 @@ use protocol::primitives::Writer;
 use crate::process::Server;
 use crate::wire::{Heard, Wire};
 
-/// Answered or closed by then, whatever was asked.
+/// Every request gets a response or a disconnect within this time.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Places of a request that are overwritten, from its start.
+/// How many byte positions at the start of a request are overwritten.
 const PLACES: usize = 48;
 
 pub(crate) fn check(server: &mut Server) {
     let address = server.address();
     let advertised: ApiVersionsResponse = Wire::connect(address).ask(0, &ApiVersionsRequest::default());
-    assert!(advertised.api_keys.len() > 5, "it serves something");
+    assert!(advertised.api_keys.len() > 5, "the broker advertises its APIs");
     let (mut sent, mut answered) = (0, 0);
     for range in advertised.api_keys {
-        let key = ApiKey::from_i16(range.api_key).expect("what is advertised exists");
+        let key = ApiKey::from_i16(range.api_key).expect("an advertised API key is known");
         for version in range.min_version..=range.max_version {
             let mut last = Vec::new();
             for body in bodies(key, version) {
@@ -32,27 +32,27 @@ pub(crate) fn check(server: &mut Server) {
                 last = body;
             }
             if server.exit_status().is_some() {
-                panic!("{} {version} ended the broker, perhaps {last:?}", key.name());
+                panic!("{} {version} crashed the broker, perhaps with {last:?}", key.name());
             }
         }
     }
-    println!("{sent} bodies, {answered} answered");
+    println!("{sent} bodies, {answered} responses");
 }
 
 /// # Panics
-/// If it is neither answered nor closed.
+/// If there is neither a response nor a disconnect.
 fn is_answered(address: SocketAddr, key: ApiKey, version: i16, body: &[u8]) -> bool {
     let mut head = Writer::new();
     let header = RequestHead { key, version, correlation_id: 1, client_id: Some("hostile".into()) };
     header.encode(&mut head).expect("a header");
     let mut wire = Wire::connect(address);
     wire.send_frame(&[head.written(), body].concat()).expect("sent");
-    // Produce with acks=0 has no answer: the end of the requests ends the connection.
+    // Produce with acks=0 has no response, so shut down writing to make the broker close the connection.
     wire.finish();
     match wire.hear(PATIENCE) {
         Heard::Frame(_) => true,
         Heard::Closed => false,
-        Heard::Silence => panic!("{} {version} is neither answered nor closed: {body:?}", key.name()),
+        Heard::Silence => panic!("{} {version} got neither a response nor a disconnect: {body:?}", key.name()),
     }
 }
 
@@ -87,7 +87,7 @@ fn noise(bytes: usize, seed: u64) -> Vec<u8> {
     (0..bytes).map(|_| next()).collect()
 }
 
-/// A request that asks for nothing much; none for APIs that are not listed here.
+/// A minimal valid request body, or `None` for APIs that are not listed here.
 fn good(key: ApiKey, version: i16) -> Option<Vec<u8>> {
     fn said<M: Message>(message: &M, version: i16) -> Option<Vec<u8>> {
         message.to_bytes(version).ok().map(|bytes| bytes.to_vec())

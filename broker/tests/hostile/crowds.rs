@@ -1,5 +1,5 @@
-//! Many connections that each do little: idle ones, ones that never read, ones that announce much, ones that
-//! stall in the middle.
+//! Many connections that each do little: they idle, never read, announce large frames, or stall in the middle
+//! of a frame.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -14,14 +14,14 @@ use crate::wire::{Heard, Wire, batch_of, fetch_request, frame, produce_request};
 use crate::{MIB, QUIET_BYTES_MAX};
 
 const IDLE: usize = 10_000;
-/// Files that the broker and this process have open besides.
+/// File descriptors that the broker and this process need for other purposes.
 const OTHER_FILES: usize = 500;
 const IDLE_BYTES_EACH: u64 = 8 << 10;
 pub(crate) const IDLE_BYTES_MAX: u64 = IDLE as u64 * IDLE_BYTES_EACH;
 
 /// socket.request.max.bytes
 const FRAME_BYTES_MAX: usize = 104_857_600;
-/// queued.max.request.bytes, in its default.
+/// The default of queued.max.request.bytes.
 const QUEUED_BYTES_MAX: u64 = 512 * MIB;
 
 pub(crate) fn idle(server: &mut Server) {
@@ -33,7 +33,7 @@ pub(crate) fn idle(server: &mut Server) {
         println!("idle: no more than {open_files_max} files may be open (ulimit -n)");
     }
     let mut connections: Vec<_> = (0..count).map(|_| Wire::connect(address)).collect();
-    // A third has once asked something, a third is in the middle of a frame.
+    // A third have sent one request, and a third are in the middle of a frame.
     for (at, wire) in connections.iter_mut().enumerate() {
         match at % 3 {
             0 => drop(wire.ask::<_, ApiVersionsResponse>(0, &ApiVersionsRequest::default())),
@@ -41,14 +41,14 @@ pub(crate) fn idle(server: &mut Server) {
             _ => {}
         }
     }
-    // Accepted in order: when the last one is answered, all are there.
+    // Connections are accepted in order, so a response on the last one means that all are accepted.
     let _: ApiVersionsResponse = Wire::connect(address).ask(0, &ApiVersionsRequest::default());
     let each = server.resident_bytes().saturating_sub(before) / count as u64;
     println!("idle: {count} connections, {each} bytes each");
     assert!(each <= IDLE_BYTES_EACH, "an idle connection holds {each} bytes");
     for wire in connections.iter_mut().step_by(997) {
         if let Heard::Frame(answer) = wire.hear(Duration::from_millis(1)) {
-            panic!("nobody asked for this: {answer:?}");
+            panic!("unexpected response: {answer:?}");
         }
     }
     drop(connections);
@@ -57,12 +57,12 @@ pub(crate) fn idle(server: &mut Server) {
 }
 
 const DEAF: usize = 40;
-/// What is ready for those who do not read, over all connections.
+/// Includes the responses queued for clients that do not read, over all connections.
 pub(crate) const DEAF_PEAK_BYTES_MAX: u64 = QUIET_BYTES_MAX + QUEUED_BYTES_MAX + 256 * MIB;
 const LOUD_TOPIC: &str = "loud";
 const LOUD_BATCHES: usize = 60;
 
-/// Asks for much more than the sockets hold, thousands of times, and reads nothing.
+/// Sends thousands of requests for far more than the socket buffers hold, and reads nothing.
 pub(crate) fn deaf(server: &mut Server) {
     let address = server.address();
     let mut wire = Wire::connect(address);
@@ -81,22 +81,22 @@ pub(crate) fn deaf(server: &mut Server) {
                 scope.spawn(move || ask_without_reading(address, request))
             })
             .collect();
-        asking.into_iter().map(|asking| asking.join().expect("an asker that finished")).collect()
+        asking.into_iter().map(|asking| asking.join().expect("the sending thread finishes")).collect()
     });
     let accepted: Vec<_> = deaf.iter().map(|(_, bytes)| bytes).collect();
-    println!("deaf: the broker took {accepted:?} bytes of requests");
+    println!("non-reading: the broker accepted {accepted:?} bytes of requests");
     assert!(
         accepted.iter().all(|bytes| **bytes < 16 << 20),
-        "the broker stops reading from who does not read"
+        "the broker must stop reading from a client that does not read"
     );
-    // Who starts to read after all gets answers, or a closed connection: nothing hangs.
+    // A client that finally reads gets responses or a closed connection; nothing hangs.
     for (mut wire, _) in deaf.into_iter().step_by(7) {
         let heard = wire.hear(Duration::from_secs(10));
         assert!(!matches!(heard, Heard::Silence), "a connection that hangs");
     }
 }
 
-/// The connection, and how many bytes of requests the broker and the kernel took.
+/// Returns the connection, and how many bytes of requests the broker and the kernel accepted.
 fn ask_without_reading(address: SocketAddr, request: &[u8]) -> (Wire, usize) {
     let mut wire = Wire::connect(address);
     wire.set_write_patience(Duration::from_secs(1));
@@ -110,15 +110,15 @@ fn ask_without_reading(address: SocketAddr, request: &[u8]) -> (Wire, usize) {
 
 const STALLING: usize = 20;
 const STALLED_AFTER: usize = 30 << 20;
-/// Enough that every core has one.
+/// Enough large requests for every core to get one.
 const LARGE: usize = 4;
-/// Requests under way up to the budget, as much again while they move into larger buffers, and on every core
-/// one more that may always go on.
+/// Requests in flight up to the budget, the same again while they move into larger buffers, and on every core
+/// one more that may always proceed.
 pub(crate) const STALLED_PEAK_BYTES_MAX: u64 = QUIET_BYTES_MAX + 2 * QUEUED_BYTES_MAX + 200 * MIB;
-/// Until enough of those who stall are cut off: some are, one after the other, each after five seconds.
+/// The time until enough stalled connections are closed. They are closed one by one, each after five seconds.
 const CUT_OFF_MAX: Duration = Duration::from_secs(30);
 
-/// Announces the largest frame and sends little of it: costs what was sent.
+/// Announces the largest frame and sends little of it. Only the bytes sent may cost memory.
 pub(crate) fn announced(server: &mut Server) {
     let address = server.address();
     let before = server.resident_bytes();
@@ -137,8 +137,8 @@ pub(crate) fn announced(server: &mut Server) {
     assert!(connections.iter_mut().all(|wire| matches!(wire.hear(Duration::from_millis(1)), Heard::Silence)));
 }
 
-/// Sends a third of the largest frame on each of many connections, then stalls: more than the budget. They are
-/// cut off until the rest is in nobody's way; others with large requests get through.
+/// Sends a third of the largest frame on each of many connections and then stalls, exceeding the budget. The
+/// broker closes stalled connections until other clients' large requests get through.
 pub(crate) fn stalled(server: &mut Server) {
     let address = server.address();
     let stalling: Vec<_> = (0..STALLING).map(|_| thread::spawn(move || stall(address))).collect();
@@ -146,17 +146,17 @@ pub(crate) fn stalled(server: &mut Server) {
     Wire::connect(address).create_topic("large", 1);
     let large: Vec<_> = (0..LARGE).map(|_| thread::spawn(move || produce_large(address))).collect();
     for large in large {
-        let took = large.join().expect("a large request that is answered");
+        let took = large.join().expect("a large request gets a response");
         println!("stalled: a request of a megabyte took {took:?}");
         assert!(took < CUT_OFF_MAX, "a large request waited {took:?}");
     }
     let stalled = stalling.into_iter().map(|stalling| stalling.join().expect("a client that stalled"));
     let still_open = stalled.flatten().filter_map(is_open).count();
     println!("stalled: {still_open} of {STALLING} are still open");
-    assert!(still_open < STALLING, "nobody was cut off");
+    assert!(still_open < STALLING, "no stalled connection was closed");
 }
 
-/// The connection, if it was not closed before all was sent.
+/// Returns the connection, unless it was closed before everything was sent.
 fn stall(address: SocketAddr) -> Option<Wire> {
     let mut wire = Wire::connect(address);
     wire.set_write_patience(CUT_OFF_MAX);
@@ -175,8 +175,8 @@ fn produce_large(address: SocketAddr) -> Duration {
     let batch = batch_of(Codec::None, &vec![7; 1_000_000]);
     let frame = frame(9, 1, &produce_request("large", 0, Some(&batch), -1));
     wire.set_write_patience(CUT_OFF_MAX);
-    wire.send(&frame).expect("taken in the end");
+    wire.send(&frame).expect("the request is eventually accepted");
     let heard = wire.hear(CUT_OFF_MAX);
-    assert!(matches!(heard, Heard::Frame(_)), "{heard:?} instead of an answer");
+    assert!(matches!(heard, Heard::Frame(_)), "{heard:?} instead of a response");
     began.elapsed()
 }

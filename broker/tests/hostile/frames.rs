@@ -1,4 +1,4 @@
-//! The bytes around a request: lengths, headers, pace.
+//! Request framing: lengths, headers and slow senders.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -23,7 +23,7 @@ pub(crate) fn check(address: SocketAddr) {
         let mut wire = Wire::connect(address);
         wire.send(&bytes).expect("sent");
         let heard = wire.hear(PATIENCE);
-        assert!(matches!(heard, Heard::Frame(_)), "{name}: {heard:?} instead of an answer");
+        assert!(matches!(heard, Heard::Frame(_)), "{name}: {heard:?} instead of a response");
     }
     unknown_version_of_api_versions(address);
     half_a_frame(address);
@@ -38,7 +38,7 @@ fn check_closed(address: SocketAddr, name: &str, bytes: &[u8]) {
     assert!(matches!(heard, Heard::Closed), "{name}: {heard:?} instead of a closed connection");
 }
 
-/// What no Kafka answers.
+/// Frames for which Kafka closes the connection.
 fn closed() -> Vec<(&'static str, Vec<u8>)> {
     let length = |length: i32| length.to_be_bytes().to_vec();
     vec![
@@ -71,7 +71,7 @@ fn closed() -> Vec<(&'static str, Vec<u8>)> {
     ]
 }
 
-/// What Kafka puts up with.
+/// Unusual frames that Kafka tolerates.
 fn answered() -> Vec<(&'static str, Vec<u8>)> {
     let whole = frame(0, 1, &ApiVersionsRequest::default());
     let body = &whole[4..];
@@ -90,7 +90,7 @@ fn answered() -> Vec<(&'static str, Vec<u8>)> {
     ]
 }
 
-/// Key, version, correlation id, a client id, and the rest.
+/// A request header (key, version, correlation id, client id) followed by `rest`.
 fn request(key: i16, version: i16, rest: &[u8]) -> Vec<u8> {
     [&key.to_be_bytes()[..], &version.to_be_bytes(), &[0, 0, 0, 7], &[0, 1, b'x'], rest].concat()
 }
@@ -99,18 +99,18 @@ fn framed(body: &[u8]) -> Vec<u8> {
     [&(body.len() as i32).to_be_bytes()[..], body].concat()
 }
 
-/// Version 0 of the answer, so that every client can read it.
+/// The response has version 0, so that every client can read it.
 fn unknown_version_of_api_versions(address: SocketAddr) {
     let mut wire = Wire::connect(address);
     wire.send(&framed(&request(18, 99, &[0, 1, 1, 0]))).expect("sent");
-    let Heard::Frame(body) = wire.hear(PATIENCE) else { panic!("ApiVersions 99 is answered") };
+    let Heard::Frame(body) = wire.hear(PATIENCE) else { panic!("ApiVersions 99 got no response") };
     let answer = ApiVersionsResponse::decode(&mut Reader::new(&body[4..]), 0).expect("version 0");
     assert_eq!(body[..4], [0, 0, 0, 7]);
     assert_eq!(answer.error_code, ErrorCode::UNSUPPORTED_VERSION.0);
     let keys: Vec<_> = answer.api_keys.iter().map(|range| range.api_key).collect();
-    assert_eq!(keys, [ApiKey::ApiVersions as i16], "only what may be asked next");
+    assert_eq!(keys, [ApiKey::ApiVersions as i16], "only ApiVersions is listed");
     let again: ApiVersionsResponse = wire.ask(0, &ApiVersionsRequest::default());
-    assert_eq!(again.error_code, 0, "and the connection goes on");
+    assert_eq!(again.error_code, 0, "the connection stays usable");
 }
 
 fn half_a_frame(address: SocketAddr) {
@@ -119,16 +119,17 @@ fn half_a_frame(address: SocketAddr) {
         wire.send(&whole[..whole.len() - 1]).expect("sent");
         wire.finish();
         let heard = wire.hear(PATIENCE);
-        assert!(matches!(heard, Heard::Closed), "half a frame and then the end: {heard:?}");
+        assert!(matches!(heard, Heard::Closed), "half a frame followed by EOF: {heard:?}");
     }
 }
 
-/// One a second, within the length and after it; then faster, for the test's sake.
+/// Sends one byte per second through the length prefix and a little beyond, then faster to keep the test
+/// short.
 fn byte_by_byte(address: SocketAddr) {
     let mut wire = Wire::connect(address);
     for (at, byte) in frame(0, 1, &ApiVersionsRequest::default()).into_iter().enumerate() {
         wire.send(&[byte]).expect("sent");
         thread::sleep(Duration::from_millis(if at < 6 { 1000 } else { 5 }));
     }
-    assert!(matches!(wire.hear(PATIENCE), Heard::Frame(_)), "slow is not wrong");
+    assert!(matches!(wire.hear(PATIENCE), Heard::Frame(_)), "a slow client must be served");
 }

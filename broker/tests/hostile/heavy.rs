@@ -1,5 +1,5 @@
-//! Requests up to socket.request.max.bytes made of the smallest elements there are: little to send, much
-//! to decode and to answer, if one lets it.
+//! Requests of up to socket.request.max.bytes made of the smallest possible elements: cheap to send, but
+//! expensive to decode and respond to without limits.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -10,10 +10,10 @@ use crate::process::Server;
 use crate::tiny_elements::{Heavy, TOPIC, all};
 use crate::wire::{Heard, Wire};
 
-/// A frame of 100 MiB, or several smaller ones with what becomes of them: each weighs up to some 200 MiB.
+/// Allows for one frame of 100 MiB, or several smaller ones whose processing takes up to about 200 MiB each.
 pub(crate) const PEAK_BYTES_MAX: u64 = 1024 * MIB;
 
-/// Answered or closed by then.
+/// Every request gets a response or a disconnect within this time.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// socket.request.max.bytes
 const FRAME_BYTES_MAX: usize = 104_857_600;
@@ -48,7 +48,7 @@ fn check_one(server: &mut Server, address: SocketAddr, heavy: &Heavy, bytes: usi
     assert!(peak <= PEAK_BYTES_MAX, "{name}: {} MiB of memory", peak / MIB);
 }
 
-/// Bytes of the answer, or none if the connection was closed.
+/// The size of the response, or `None` if the connection was closed.
 fn outcome(address: SocketAddr, frame: &[u8]) -> Option<usize> {
     let mut wire = Wire::connect(address);
     // The broker may close while we still write.
@@ -56,6 +56,6 @@ fn outcome(address: SocketAddr, frame: &[u8]) -> Option<usize> {
     match wire.hear(PATIENCE) {
         Heard::Frame(answer) => Some(answer.len()),
         Heard::Closed => None,
-        Heard::Silence => panic!("neither answered nor closed in {PATIENCE:?}"),
+        Heard::Silence => panic!("neither a response nor a disconnect within {PATIENCE:?}"),
     }
 }

@@ -1,4 +1,4 @@
-//! Batches that are not what they say, and batches that are far more than they look.
+//! Malformed record batches and compression bombs.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -32,17 +32,17 @@ pub(crate) fn bad_batches(address: SocketAddr) {
     }
     let null: ProduceResponse = wire.ask(9, &produce_request(TOPIC, 0, None, -1));
     let error = ErrorCode(null.responses[0].partition_responses[0].error_code);
-    assert_eq!(error, ErrorCode::INVALID_RECORD, "null records: Kafka never answers, we do");
+    assert_eq!(error, ErrorCode::INVALID_RECORD, "null records: Kafka never responds, but Millstream does");
     let acks: ProduceResponse = wire.ask(9, &produce_request(TOPIC, 0, Some(&good()), 5));
     let error = ErrorCode(acks.responses[0].partition_responses[0].error_code);
     assert_eq!(error, ErrorCode::INVALID_REQUIRED_ACKS, "acks=5");
     let fetched = wire.fetch(TOPIC, 0, 0, 1 << 20);
-    assert_eq!(fetched.high_watermark, 0, "nothing of all this was kept");
+    assert_eq!(fetched.high_watermark, 0, "no rejected batch was stored");
 
     wire.send(&crate::wire::frame(9, 1, &produce_request(TOPIC, 0, Some(&wrong_crc()), 0))).expect("sent");
     let heard = wire.hear(Duration::from_secs(5));
-    assert!(matches!(heard, Heard::Closed), "with acks=0 a refused batch closes: {heard:?}");
-    assert_eq!(Wire::connect(address).produce(TOPIC, 0, &good()).base_offset, 0, "a good batch is taken");
+    assert!(matches!(heard, Heard::Closed), "with acks=0 a rejected batch closes the connection: {heard:?}");
+    assert_eq!(Wire::connect(address).produce(TOPIC, 0, &good()).base_offset, 0, "a valid batch is accepted");
 }
 
 fn good() -> Vec<u8> {
@@ -55,7 +55,7 @@ fn wrong_crc() -> Vec<u8> {
     batch
 }
 
-/// A good batch with some bytes replaced; the checksum is right again.
+/// A valid batch with some bytes replaced and the checksum recomputed.
 fn changed(at: usize, bytes: &[u8]) -> Vec<u8> {
     let mut batch = good();
     batch[at..at + bytes.len()].copy_from_slice(bytes);
@@ -139,13 +139,14 @@ fn packed(codec: Codec, bytes: &[u8]) -> Vec<u8> {
     out
 }
 
-/// A few hundred kilobytes that unpack to a quarter of a gigabyte: as one record, and as very many. Kafka takes both, and very
-/// regular data is no less good for it; but what has to be written anew needs memory, and so has a limit.
+/// A few hundred kilobytes that decompress to a quarter of a gigabyte, as one record and as very many. Kafka
+/// accepts both, and highly compressible data is legitimate. But a batch that must be rewritten needs memory,
+/// so it has a limit.
 pub(crate) fn bombs(address: SocketAddr) {
     let mut wire = Wire::connect(address);
     wire.create_topic(TOPIC, 1);
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
-        // As much as fits into max.message.bytes at what each codec makes of zeros.
+        // As many zeros as each codec can compress into max.message.bytes.
         let bytes = match codec {
             Codec::Snappy => 18 * MIB,
             _ => 240 * MIB,
@@ -157,7 +158,8 @@ pub(crate) fn bombs(address: SocketAddr) {
             for _ in 0..3 {
                 let answer = wire.produce(TOPIC, 0, &batch);
                 let error = ErrorCode(answer.error_code);
-                // Of Snappy so little fits that it may be unpacked; packed again it is larger than it was.
+                // Snappy fits so little that the batch may be decompressed; recompressed, it is larger than
+                // before.
                 let may = match (codec, name) {
                     (Codec::Snappy, _) => [ErrorCode::NONE, ErrorCode::MESSAGE_TOO_LARGE].contains(&error),
                     (_, "one record") => error == ErrorCode::NONE,
@@ -173,7 +175,7 @@ fn one_record(codec: Codec, bytes: usize) -> Vec<u8> {
     batch_of(codec, &vec![0; bytes])
 }
 
-/// The smallest records there are, all alike; their offset deltas are wrong, which Kafka puts up with.
+/// Identical records of the smallest size. Their offset deltas are wrong, which Kafka tolerates.
 fn many_records(codec: Codec, bytes: usize) -> Vec<u8> {
     let record = [12, 0, 0, 0, 1, 1, 0];
     let count = bytes / record.len();

@@ -4,10 +4,10 @@ use protocol::api_key::ApiKey;
 use protocol::frame::RequestHead;
 use protocol::primitives::Writer;
 
-/// Something that exists, to be asked for again and again.
+/// An existing topic that requests can name repeatedly.
 pub(crate) const TOPIC: &str = "heavy";
 
-/// A request that is one array of equal elements, with what stands before and after it.
+/// A request that is one array of equal elements, with the bytes before and after it.
 pub(crate) struct Heavy {
     pub(crate) key: ApiKey,
     pub(crate) version: i16,
@@ -15,12 +15,12 @@ pub(crate) struct Heavy {
     before: Vec<u8>,
     element: Vec<u8>,
     after: Vec<u8>,
-    /// Compact array lengths: for tags, which are counted plainly, one more stands in `after`.
+    /// Whether array lengths are compact. Tags have a plain count, so `after` holds one more tag.
     flexible: bool,
 }
 
 impl Heavy {
-    /// The whole frame without its length, of about so many bytes.
+    /// Builds a frame of about `bytes` bytes, without the length prefix.
     pub(crate) fn frame(&self, bytes: usize) -> Vec<u8> {
         let mut w = Writer::with_capacity(bytes + 1024);
         let (key, version) = (self.key, self.version);
@@ -57,7 +57,7 @@ fn heavy(
     }
 }
 
-/// The topic's name with its length before it.
+/// The topic's name with its length prefix.
 fn topic() -> Vec<u8> {
     [&[0, TOPIC.len() as u8], TOPIC.as_bytes()].concat()
 }
@@ -210,7 +210,7 @@ fn offsets() -> Vec<Heavy> {
     ]
 }
 
-/// Up to and with the isolation level; then the topics come.
+/// A Fetch request up to and including the isolation level. The topics follow.
 fn fetch_start() -> [u8; 17] {
     let mut start = [0; 17];
     start[..4].fill(0xff);

@@ -16,9 +16,9 @@ use protocol::messages::{
 use crate::wire::{Wire, frame};
 
 const ASKED_FOR: usize = 100_000;
-/// Clients that go away before they are answered.
+/// The number of clients that disconnect before their responses.
 const GONE: u64 = 100;
-/// However many a request names, it has no more created than this; the next one may have more.
+/// One Metadata request auto-creates at most this many topics. The next request may create more.
 const CREATED_MAX: usize = 1_000;
 
 pub(crate) fn check(address: SocketAddr) {
@@ -33,7 +33,7 @@ fn ids_request() -> InitProducerIdRequest {
     InitProducerIdRequest { transactional_id: None, ..InitProducerIdRequest::default() }
 }
 
-/// The next in line must get its turn whether or not the one before it waits for its answer.
+/// Queued requests must proceed even if an earlier client disconnects before its response.
 fn who_goes_away_holds_nobody_up(address: SocketAddr) {
     for round in 0..GONE {
         let mut wire = Wire::connect(address);
@@ -71,17 +71,17 @@ fn metadata_creates_few(wire: &mut Wire) {
     let request = MetadataRequest { topics: Some((0..ASKED_FOR).map(topic).collect()), ..Default::default() };
     for _ in 0..3 {
         let answer: MetadataResponse = wire.ask(9, &request);
-        assert_eq!(answer.topics.len(), ASKED_FOR, "each is answered");
+        assert_eq!(answer.topics.len(), ASKED_FOR, "every topic is in the response");
     }
     let created = count(wire) - before;
-    assert!(created <= 3 * CREATED_MAX, "{created} topics were created by asking for them");
+    assert!(created <= 3 * CREATED_MAX, "{created} topics were auto-created");
     let forbidden = MetadataRequest { allow_auto_topic_creation: false, ..request };
     let before = count(wire);
     let answer: MetadataResponse = wire.ask(9, &forbidden);
-    let last = answer.topics.last().expect("each is answered");
+    let last = answer.topics.last().expect("every topic is in the response");
     assert_eq!(last.error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0);
-    // What was asked for earlier may still be under way.
-    assert!(count(wire) - before <= CREATED_MAX, "who declines has nothing created");
+    // Earlier auto-creations may still be in progress.
+    assert!(count(wire) - before <= CREATED_MAX, "a request that disallows auto-creation must create nothing");
 }
 
 fn count(wire: &mut Wire) -> usize {
@@ -134,7 +134,7 @@ fn names_are_checked(wire: &mut Wire) {
         let topic = MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() };
         let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
         let answer: MetadataResponse = wire.ask(9, &request);
-        assert_ne!(answer.topics[0].error_code, 0, "{name:?} is not created by asking for it either");
+        assert_ne!(answer.topics[0].error_code, 0, "{name:?} must not be auto-created either");
     }
     let all: MetadataResponse = wire.ask(9, &MetadataRequest { topics: None, ..MetadataRequest::default() });
     assert!(!all.topics.iter().any(|topic| names.contains(&topic.name.as_deref().unwrap_or(""))));

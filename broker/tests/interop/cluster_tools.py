@@ -152,11 +152,11 @@ def takes_moves_back(operator):
                 soon(lambda: [(it["adding"], it["removing"], it["bytes_copied"] < it["bytes"]) for it in operator.status()["moving"]], [([target], [1], True)], "what is on its way")
                 if not is_killed:
                     mover.send_signal(signal.SIGINT)
-                    holds(mover.stderr.readline(), "once more")
+                    holds(mover.stderr.readline(), "Ctrl-C again")
                     mover.send_signal(signal.SIGINT)
-                    holds(mover.communicate(timeout=60)[1], "back where it was")
+                    holds(mover.communicate(timeout=60)[1], "in progress were canceled")
             if is_killed:
-                holds(operator.millstream("balance", "--yes", codes=(1,)), "is on its way")
+                holds(operator.millstream("balance", "--yes", codes=(1,)), "is being reassigned")
                 holds(operator.millstream("move", "--cancel", "--yes"), f"{topic}:0")
             operator.until_on(topic, [[1]])
             soon(lambda: operator.throttled(topic), "", "throttled replicas")

@@ -72,7 +72,7 @@ broker_of_another_realm() {
     "$here/broker.sh" start "$scratch/other" "$plain" "listeners=PLAINTEXT://127.0.0.1:$plain,SASL_PLAINTEXT://localhost:$asking"
 }
 of_another_realm() { ! with_a_ticket && grep -q 'login refused.*alice@MILL.TEST.*default realm is OTHER.TEST' "$scratch/other/server.log"; }
-known() { grep -q 'logged in.*GSSAPI.*User:alice' "$scratch/broker/server.log"; }
+known() { grep -q 'client authenticated.*GSSAPI.*User:alice' "$scratch/broker/server.log"; }
 
 check "a centre has keys for all" centre
 krb5kdc -n > "$scratch/kdc.log" 2>&1 &

@@ -1,4 +1,4 @@
-//! What one producer sent and was told, and what it then found.
+//! Tracks what one producer sent and what was acknowledged, and checks the log against it.
 
 use std::sync::Arc;
 use std::sync::Mutex;
@@ -10,7 +10,7 @@ use rdkafka::producer::{DeliveryResult, ProducerContext};
 
 use crate::random::Random;
 
-/// Who wrote a record, and as which of its records in this partition.
+/// Identifies a record: its producer, its partition and its sequence number there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Payload {
     pub(crate) producer: u32,
@@ -22,7 +22,7 @@ const CRC_BYTES: usize = 4;
 const HEAD_BYTES: usize = CRC_BYTES + 16;
 
 impl Payload {
-    /// Mostly small, some large, half of it hard to compress; the checksum covers all of it.
+    /// Writes a checksummed payload. Most are small and some large; half of each is incompressible.
     pub(crate) fn write(self, random: &mut Random, out: &mut Vec<u8>) {
         let bytes = match random.below(100) {
             0..70 => 20 + random.below(200),
@@ -44,7 +44,7 @@ impl Payload {
     }
 
     pub(crate) fn read(bytes: &[u8]) -> Self {
-        assert!(bytes.len() >= HEAD_BYTES, "a record of {} bytes is none of ours", bytes.len());
+        assert!(bytes.len() >= HEAD_BYTES, "a record of {} bytes is too short to be a test payload", bytes.len());
         let (crc, body) = bytes.split_first_chunk().expect("long enough");
         assert_eq!(u32::from_be_bytes(*crc), crc32c(body), "a record's bytes are those that were sent");
         let field = |at: usize| -> [u8; 4] { body[at..at + 4].try_into().expect("four bytes") };
@@ -53,12 +53,12 @@ impl Payload {
     }
 }
 
-/// What became of a record, as far as the producer knows.
+/// A record's outcome, as far as the producer knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Unknown,
     Acked,
-    /// Reported as failed: it may be there or not, but not twice and not out of order.
+    /// Reported as failed. The record may or may not be in the log, but not twice and not out of order.
     Failed,
 }
 
@@ -79,17 +79,17 @@ impl Ledger {
         self.fates.lock().expect("no panic inside")[index as usize].len() as u64
     }
 
-    /// That record is on its way. Reports come from the same thread, when it polls, so never before.
+    /// Registers a sent record. Delivery reports come from this thread's polls, so never before this call.
     pub(crate) fn sent(&self, index: i32) {
         self.fates.lock().expect("no panic inside")[index as usize].push(Fate::Unknown);
     }
 
-    /// A record's place as one number, to travel with it and come back with its report.
+    /// Packs partition and sequence into the opaque value that a delivery report returns.
     pub(crate) fn place(index: i32, sequence: u64) -> usize {
         ((index as usize) << 48) | sequence as usize
     }
 
-    /// The ledger out of a producer that is done.
+    /// Moves the ledger out of a finished producer.
     pub(crate) fn take(&self) -> Self {
         let fates = std::mem::take(&mut *self.fates.lock().expect("no panic inside"));
         Self { producer: self.producer, fates: Mutex::new(fates), acked_by_all: self.acked_by_all.clone() }
@@ -100,13 +100,13 @@ impl Ledger {
         fates.iter().flatten().filter(|fate| **fate == Fate::Acked).count() as u64
     }
 
-    /// A record was found; `next` is the lowest sequence that may come now. Only records that were not
-    /// acknowledged may have been left out before it.
+    /// Checks a record read from the log. `next` is the lowest sequence that is still allowed. Only
+    /// unacknowledged records may be missing before it.
     pub(crate) fn check_found(&self, found: Payload, next: &mut u64) {
         let at = format!("producer {} in partition {}", found.producer, found.index);
         assert!(
             found.sequence >= *next,
-            "{at}: {} comes again or out of order, after {}",
+            "{at}: {} is duplicated or out of order, after {}",
             found.sequence,
             *next - 1
         );
@@ -114,7 +114,7 @@ impl Ledger {
         *next = found.sequence + 1;
     }
 
-    /// Nothing more was found.
+    /// Checks that no acknowledged record is missing at the end of the partition.
     pub(crate) fn check_end(&self, index: i32, next: u64) {
         let sent = self.next(index);
         assert!(next <= sent, "producer {} never sent {next} to partition {index}", self.producer);

@@ -1,5 +1,5 @@
-//! A client that minds its own business while others misbehave: produces, fetches what it produced, and
-//! remembers how long it had to wait.
+//! A well-behaved client that runs while others misbehave. It produces, fetches its records back, and
+//! measures its latency.
 #![allow(clippy::disallowed_methods, reason = "real threads and time")]
 
 use std::net::SocketAddr;
@@ -14,9 +14,9 @@ use protocol::records::compression::Codec;
 use crate::wire::{Wire, batch_of};
 
 const TOPIC: &str = "healthy";
-/// Enough that every core has one.
+/// Enough partitions for every core to own one.
 const PARTITIONS: i32 = 4;
-/// Rounds on one connection; a new one then, for newcomers must be served too.
+/// The client reconnects after this many rounds, because new connections must be served too.
 const ROUNDS_A_CONNECTION: usize = 10;
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -26,7 +26,7 @@ pub(crate) struct Healthy {
     thread: JoinHandle<Waited>,
 }
 
-/// How it fared.
+/// The client's round-trip latencies.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Waited {
     pub(crate) rounds: usize,
@@ -43,12 +43,12 @@ impl Healthy {
     }
 
     /// # Panics
-    /// If it got a wrong answer, or none, or waited longer than `wait_max` for one.
+    /// If the client got a wrong response, or none, or waited longer than `wait_max` for one.
     pub(crate) fn stop(self, wait_max: Duration) -> Waited {
         self.stopping.store(true, Ordering::Relaxed);
-        let waited = self.thread.join().expect("the healthy client got right answers");
-        assert!(waited.rounds > 0, "the healthy client never got an answer");
-        assert!(waited.longest <= wait_max, "the healthy client noticed: {waited:?}, allowed {wait_max:?}");
+        let waited = self.thread.join().expect("the healthy client got correct responses");
+        assert!(waited.rounds > 0, "the healthy client never got a response");
+        assert!(waited.longest <= wait_max, "the healthy client was delayed: {waited:?}, allowed {wait_max:?}");
         waited
     }
 }

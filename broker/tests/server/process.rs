@@ -1,4 +1,5 @@
-//! The real binary, as a test runs it: started on a folder of its own, waited for, stopped or killed.
+//! Runs the real binary for a test: starts it in its own directory, waits until it is ready, and stops or
+//! kills it.
 #![allow(dead_code, reason = "each test binary uses its part")]
 #![allow(clippy::disallowed_methods, reason = "real processes, files and time")]
 
@@ -16,26 +17,27 @@ use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process, setrlimit}
 
 use crate::wire::Wire;
 
-/// A broker that does not answer by then is considered dead.
+/// A broker that does not respond within this time is considered dead.
 const START_PATIENCE: Duration = Duration::from_secs(20);
 const STOP_PATIENCE: Duration = Duration::from_secs(20);
 /// Log lines shown when a test fails.
 const LOG_LINES_SHOWN: usize = 40;
 
-/// A broker on a port and a data directory of its own; killed, and its data removed, when dropped.
+/// A broker with its own port and data directory. Dropping it kills the process and removes the data.
 pub(crate) struct Server {
     name: String,
     dir: PathBuf,
     port: u16,
     arguments: Vec<String>,
-    /// Command that runs the rest of its arguments as the broker; none usually. `{}` is the data directory.
+    /// An optional wrapper command that runs its remaining arguments as the broker. `{}` stands for the data
+    /// directory.
     wrapped_in: Vec<String>,
     child: Option<Child>,
 }
 
 fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a new folder");
-    for entry in fs::read_dir(from).expect("a folder") {
+    fs::create_dir_all(to).expect("a new directory");
+    for entry in fs::read_dir(from).expect("a directory") {
         let entry = entry.expect("an entry");
         let to = to.join(entry.file_name());
         if entry.path().is_dir() {
@@ -46,26 +48,26 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Runs a command with a disk of its own at the data directory, gone when the command ends.
+/// A wrapper command that mounts a private tmpfs at the data directory, for as long as the broker runs.
 pub(crate) fn own_disk(mib: u64) -> [String; 5] {
     let script = format!("mkdir -p {{}} && mount -t tmpfs -o size={mib}m tmpfs {{}} && exec \"$@\"");
     ["unshare", "-Urm", "sh", "-c", &script].map(str::to_owned)
 }
 
 impl Server {
-    /// `name` tells the folder from those of other tests. Arguments follow `start --dev`.
+    /// `name` distinguishes the directory from those of other tests. The arguments follow `start --dev`.
     pub(crate) fn start(name: &str, arguments: &[&str]) -> Self {
         Self::start_on(name, &[], arguments)
     }
 
-    /// As `start`, run by a command.
+    /// Like `start`, with a wrapper command.
     pub(crate) fn start_on(name: &str, wrapped_in: &[String], arguments: &[&str]) -> Self {
         let mut server = Self::prepare(name, wrapped_in, arguments);
         server.start_again();
         server
     }
 
-    /// Not started yet, on a copy of a data directory.
+    /// Prepares a broker on a copy of a data directory, without starting it.
     pub(crate) fn on_data(name: &str, data: &Path, arguments: &[&str]) -> Self {
         let server = Self::prepare(name, &[], arguments);
         copy(data, &server.data());
@@ -76,38 +78,38 @@ impl Server {
         raise_open_files();
         let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()));
         let _ = fs::remove_dir_all(&dir);
-        fs::create_dir_all(&dir).expect("a folder under target/tmp");
+        fs::create_dir_all(&dir).expect("a directory under target/tmp");
         let arguments = arguments.iter().map(|&argument| argument.to_owned()).collect();
         let wrapped_in = wrapped_in.to_vec();
         Self { name: name.to_owned(), dir, port: free_port(), arguments, wrapped_in, child: None }
     }
 
-    /// Starts it and waits for its end: what it says then.
+    /// Starts the broker, expects it to refuse and exit, and returns its output.
     pub(crate) fn refused(&mut self) -> String {
         self.spawn();
         let began = Instant::now();
         while self.exit_status().is_none() {
-            assert!(began.elapsed() < START_PATIENCE, "{} was not refused", self.name);
+            assert!(began.elapsed() < START_PATIENCE, "{} did not refuse to start", self.name);
             thread::sleep(Duration::from_millis(5));
         }
         self.child = None;
         self.said()
     }
 
-    /// Starts the binary on the same data and port, and waits until it answers.
+    /// Starts the binary on the same data and port, and waits until it responds.
     pub(crate) fn start_again(&mut self) {
         self.spawn();
         self.until_ready();
     }
 
-    /// From the next start on.
+    /// Replaces the arguments for the following starts.
     pub(crate) fn set_arguments(&mut self, arguments: &[&str]) {
         self.arguments = arguments.iter().map(|&argument| argument.to_owned()).collect();
     }
 
     /// Starts the binary and does not wait for it.
     pub(crate) fn spawn(&mut self) {
-        assert!(self.child.is_none(), "{} runs already", self.name);
+        assert!(self.child.is_none(), "{} is already running", self.name);
         let open = || File::options().create(true).append(true).open(self.log_path());
         let log = open().expect("the log file of a test's broker");
         let child = self
@@ -135,22 +137,22 @@ impl Server {
         self.dir.join("data")
     }
 
-    /// Waits until ApiVersions is answered.
+    /// Waits until the broker responds to ApiVersions.
     ///
     /// # Panics
-    /// If the broker ends, or does not answer in time.
+    /// If the broker exits or does not respond in time.
     pub(crate) fn until_ready(&mut self) {
         let began = Instant::now();
         loop {
             if let Some(status) = self.exit_status() {
-                panic!("{} ended with {status} instead of serving", self.name);
+                panic!("{} exited with {status} instead of serving", self.name);
             }
             if let Ok(mut wire) = Wire::try_connect(self.address())
                 && wire.try_ask::<_, ApiVersionsResponse>(0, &ApiVersionsRequest::default()).is_ok()
             {
                 return;
             }
-            assert!(began.elapsed() < START_PATIENCE, "{} does not answer", self.name);
+            assert!(began.elapsed() < START_PATIENCE, "{} did not respond in time", self.name);
             thread::sleep(Duration::from_millis(2));
         }
     }
@@ -159,19 +161,19 @@ impl Server {
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.port))
     }
 
-    /// What every client wants to know.
+    /// The value for `bootstrap.servers`.
     pub(crate) fn bootstrap(&self) -> String {
         self.address().to_string()
     }
 
-    /// As a crash: nothing is finished, nothing is said.
+    /// Kills the broker with SIGKILL.
     pub(crate) fn kill(&mut self) {
-        let mut child = self.child.take().expect("it runs");
+        let mut child = self.child.take().expect("the broker is running");
         child.kill().expect("our own child can be killed");
         child.wait().expect("our own child can be waited for");
     }
 
-    /// As an operator stops it.
+    /// Sends SIGTERM and waits for the broker to exit.
     pub(crate) fn stop(&mut self) -> ExitStatus {
         self.ask_to_stop();
         let began = Instant::now();
@@ -180,46 +182,46 @@ impl Server {
                 self.child = None;
                 return status;
             }
-            assert!(began.elapsed() < STOP_PATIENCE, "{} does not stop", self.name);
+            assert!(began.elapsed() < STOP_PATIENCE, "{} did not stop in time", self.name);
             thread::sleep(Duration::from_millis(5));
         }
     }
 
-    /// Does not wait for it.
+    /// Sends SIGTERM without waiting.
     pub(crate) fn ask_to_stop(&self) {
-        let child = self.child.as_ref().expect("it runs");
+        let child = self.child.as_ref().expect("the broker is running");
         kill_process(Pid::from_child(child), Signal::TERM).expect("our own child can be signalled");
     }
 
-    /// A path of the broker's, which may have mounts of its own, as it is for others.
+    /// Translates a path in the broker's mount namespace into one that other processes can open.
     pub(crate) fn seen_inside(&self, path: &Path) -> PathBuf {
-        let path = fs::canonicalize(self.data()).expect("its folder").join(path.file_name().expect("a file"));
+        let path = fs::canonicalize(self.data()).expect("the data directory exists").join(path.file_name().expect("a file"));
         PathBuf::from(format!("/proc/{}/root{}", self.pid(), path.display()))
     }
 
-    /// None while it runs.
+    /// Returns `None` while the broker is running.
     pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
-        self.child.as_mut().expect("it was started").try_wait().expect("our own child can be asked")
+        self.child.as_mut().expect("the broker was started").try_wait().expect("the child's status can be queried")
     }
 
     /// # Panics
-    /// If the broker is gone.
+    /// If the broker has exited.
     pub(crate) fn assert_alive(&mut self) {
         let status = self.exit_status();
-        assert!(status.is_none(), "{} ended with {status:?}", self.name);
+        assert!(status.is_none(), "{} exited with {status:?}", self.name);
     }
 
-    /// All that it said so far, on standard output and error.
+    /// Everything that the broker has written to standard output and standard error.
     pub(crate) fn said(&self) -> String {
         fs::read_to_string(self.log_path()).unwrap_or_default()
     }
 
-    /// Memory it holds now.
+    /// The current resident set size.
     pub(crate) fn resident_bytes(&self) -> u64 {
         self.memory("VmRSS:")
     }
 
-    /// The most memory it ever held, or since `forget_peak`.
+    /// The peak resident set size since the start or the last `reset_peak`.
     pub(crate) fn peak_bytes(&self) -> u64 {
         self.memory("VmHWM:")
     }
@@ -234,11 +236,11 @@ impl Server {
             fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("our own child's /proc");
         let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap_or_default();
         let kib = line.trim().trim_end_matches(" kB").parse::<u64>();
-        kib.unwrap_or_else(|_| panic!("{} has no {field}, it has ended", self.name)) * 1024
+        kib.unwrap_or_else(|_| panic!("{} has no {field}; it has exited", self.name)) * 1024
     }
 
     fn pid(&self) -> u32 {
-        self.child.as_ref().expect("it runs").id()
+        self.child.as_ref().expect("the broker is running").id()
     }
 
     fn log_path(&self) -> PathBuf {
@@ -269,8 +271,7 @@ impl Drop for Server {
     }
 }
 
-/// A port that nobody listens on. Below those the kernel gives to outgoing connections, so that it
-/// is still free when the broker comes back.
+/// An unused port below the kernel's ephemeral range, so that it is still free when the broker restarts.
 fn free_port() -> u16 {
     const FIRST: u16 = 12_000;
     const COUNT: u16 = 20_000;

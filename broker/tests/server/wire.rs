@@ -1,4 +1,4 @@
-//! A client made of bytes: says what it is told to, well-formed or not, and tells what came back.
+//! A raw protocol client: sends any bytes, well-formed or not, and returns what the broker sends back.
 #![allow(dead_code, reason = "each test binary uses its part")]
 #![allow(clippy::disallowed_methods, reason = "real sockets")]
 
@@ -23,15 +23,15 @@ use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
 use rustix::net::{self, AddressFamily, SocketType};
 
-/// Time for an answer that must come.
+/// The timeout for a response that must arrive.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// No answer of a test is larger.
+/// No response in any test is larger.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 
-/// What comes back on a connection.
+/// The result of waiting for a frame.
 #[derive(Debug)]
 pub(crate) enum Heard {
-    /// A whole frame without its length.
+    /// A complete frame without its length prefix.
     Frame(Vec<u8>),
     Closed,
     Silence,
@@ -55,7 +55,7 @@ impl Wire {
         Ok(Self { stream, correlation_id: 0 })
     }
 
-    /// From another of this machine's own addresses.
+    /// Connects from the given loopback address.
     pub(crate) fn connect_from(host: Ipv4Addr, address: SocketAddr) -> Self {
         let socket = net::socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
         net::bind(&socket, &SocketAddr::from((host, 0))).expect("an address of the loopback");
@@ -63,12 +63,12 @@ impl Wire {
         Self { stream: TcpStream::from(socket), correlation_id: 0 }
     }
 
-    /// Bytes as they are.
+    /// Sends raw bytes.
     pub(crate) fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.stream.write_all(bytes)
     }
 
-    /// A body with its length before it.
+    /// Sends a body with a length prefix.
     pub(crate) fn send_frame(&mut self, body: &[u8]) -> io::Result<()> {
         let mut bytes = Vec::with_capacity(body.len() + 4);
         bytes.extend_from_slice(&(body.len() as i32).to_be_bytes());
@@ -76,12 +76,12 @@ impl Wire {
         self.send(&bytes)
     }
 
-    /// Nothing more will be said, but answers are still heard.
+    /// Shuts down the write side. Responses can still be received.
     pub(crate) fn finish(&self) {
         let _ = self.stream.shutdown(Shutdown::Write);
     }
 
-    /// Goes away in the rudest way: what is under way is lost, and the broker hears so when it writes.
+    /// Resets the connection. Data in flight is lost, and the broker notices when it writes.
     pub(crate) fn reset(self) {
         net::sockopt::set_socket_linger(&self.stream, Some(Duration::ZERO)).expect("an open socket");
     }
@@ -90,7 +90,7 @@ impl Wire {
         self.stream.set_write_timeout(Some(patience)).expect("a timeout that is not zero");
     }
 
-    /// The next thing that comes. A reset counts as closed.
+    /// Waits for the next frame. A reset counts as closed.
     pub(crate) fn hear(&mut self, patience: Duration) -> Heard {
         self.stream.set_read_timeout(Some(patience)).expect("a timeout that is not zero");
         match self.read_frame() {
@@ -110,20 +110,20 @@ impl Wire {
         }
         self.stream.read_exact(&mut length[1..])?;
         let length = usize::try_from(i32::from_be_bytes(length)).expect("the broker's lengths are positive");
-        assert!(length <= ANSWER_BYTES_MAX, "an answer of {length} bytes");
+        assert!(length <= ANSWER_BYTES_MAX, "a response of {length} bytes is too large");
         let mut frame = vec![0; length];
         self.stream.read_exact(&mut frame)?;
         Ok(Some(frame))
     }
 
-    /// Asks and waits for the answer.
+    /// Sends a request and waits for its response.
     ///
     /// # Panics
-    /// If no answer comes, or one that cannot be read.
+    /// If no response arrives, or it cannot be decoded.
     pub(crate) fn ask<Q: Message, A: Message>(&mut self, version: i16, request: &Q) -> A {
         match self.try_ask(version, request) {
             Ok(answer) => answer,
-            Err(heard) => panic!("{} {version} is not answered: {heard:?}", Q::NAME),
+            Err(heard) => panic!("{} {version} got no response: {heard:?}", Q::NAME),
         }
     }
 
@@ -135,7 +135,7 @@ impl Wire {
             other => return Err(other),
         };
         let (correlation_id, answer) = answer::<A>(&body, version);
-        assert_eq!(correlation_id, self.correlation_id, "answers come in the order of the requests");
+        assert_eq!(correlation_id, self.correlation_id, "responses arrive in the order of the requests");
         Ok(answer)
     }
 
@@ -143,7 +143,7 @@ impl Wire {
         assert_eq!(self.try_create_topic(name, partitions), 0, "{name} is created");
     }
 
-    /// The error code.
+    /// Returns the error code.
     pub(crate) fn try_create_topic(&mut self, name: &str, partitions: i32) -> i16 {
         let topic = CreatableTopic {
             name: name.to_owned(),
@@ -156,13 +156,13 @@ impl Wire {
         answer.topics[0].error_code
     }
 
-    /// One partition's answer to one partition's batch, with acks=all.
+    /// Produces one batch to one partition with acks=all, and returns that partition's response.
     pub(crate) fn produce(&mut self, topic: &str, index: i32, batch: &[u8]) -> PartitionProduceResponse {
         let mut answer: ProduceResponse = self.ask(9, &produce_request(topic, index, Some(batch), -1));
         answer.responses.remove(0).partition_responses.remove(0)
     }
 
-    /// What one partition has from an offset on, without waiting for more.
+    /// Fetches one partition from an offset, without waiting for new records.
     pub(crate) fn fetch(&mut self, topic: &str, index: i32, offset: i64, bytes_max: i32) -> PartitionData {
         let mut answer: FetchResponse = self.ask(12, &fetch_request(topic, index, offset, bytes_max));
         assert_eq!(answer.error_code, 0);
@@ -170,17 +170,17 @@ impl Wire {
     }
 }
 
-/// A request's whole frame, as client `hostile`.
+/// Encodes a request as a complete frame, with client id `hostile`.
 pub(crate) fn frame<Q: Message>(version: i16, correlation_id: i32, request: &Q) -> Vec<u8> {
     let key = ApiKey::from_i16(Q::KEY.expect("a request")).expect("an API");
     let head = RequestHead { key, version, correlation_id, client_id: Some("hostile".into()) };
-    head.frame(request).expect("a request that can be said").to_vec()
+    head.frame(request).expect("the request can be encoded").to_vec()
 }
 
-/// Correlation id and body of an answer.
+/// Decodes a response frame into its correlation id and body.
 pub(crate) fn answer<A: Message>(frame: &[u8], version: i16) -> (i32, A) {
     let key = ApiKey::from_i16(A::KEY.expect("a response")).expect("an API");
-    // Honest answers may be heavy: the tests ask for much.
+    // A generous budget, because tests request large responses.
     let mut reader = Reader::with_budget(frame, 1 << 30);
     let correlation_id = decode_response_head(&mut reader, key, version).expect("a response header");
     (correlation_id, A::decode(&mut reader, version).expect("a response that can be read"))

@@ -1,4 +1,4 @@
-//! The real binary on a configuration file of its own, and what it said until clients could come.
+//! Runs the real binary with its own configuration file, and captures its startup banner.
 #![allow(clippy::disallowed_methods, reason = "real processes, files and ports")]
 #![allow(dead_code, reason = "each test binary uses its part")]
 
@@ -10,14 +10,14 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// A folder that is gone in the end.
+/// A temporary directory, removed on drop.
 pub(crate) struct Folder(PathBuf);
 
 impl Folder {
     pub(crate) fn new(name: &str) -> Self {
         let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()));
         let _ = fs::remove_dir_all(&path);
-        fs::create_dir_all(&path).expect("a folder under target/tmp");
+        fs::create_dir_all(&path).expect("a directory under target/tmp");
         Self(path)
     }
 
@@ -36,36 +36,36 @@ impl Drop for Folder {
     }
 }
 
-/// A broker that clients can come to; killed when dropped.
+/// A broker that is ready for clients. Dropping it kills the process.
 pub(crate) struct Started {
     child: Child,
-    /// Kept open: a broker may go on talking.
+    /// Kept open, because the broker may print more.
     _stdout: BufReader<ChildStdout>,
     log: PathBuf,
-    /// Standard output up to the line to try.
+    /// Standard output up to the `Try:` line.
     pub(crate) said: String,
 }
 
 impl Started {
     /// # Panics
-    /// If it ends before it listens.
+    /// If the broker exits before it is listening.
     pub(crate) fn on(folder: &Folder, settings: &str) -> Self {
         Self::by(Path::new(env!("CARGO_BIN_EXE_millstream")), folder, settings)
     }
 
-    /// Another version's binary.
+    /// Starts the given binary, which may be of another version.
     pub(crate) fn by(binary: &Path, folder: &Folder, settings: &str) -> Self {
         let mut child = spawn(binary, folder, settings, "log");
-        let mut stdout = BufReader::new(child.stdout.take().expect("it was piped"));
+        let mut stdout = BufReader::new(child.stdout.take().expect("stdout is piped"));
         let mut said = String::new();
         while !said.contains("Try:") {
             let read = stdout.read_line(&mut said).expect("the banner is text");
-            assert!(read > 0, "ended: {}", fs::read_to_string(folder.path("log")).unwrap_or_default());
+            assert!(read > 0, "the broker exited: {}", fs::read_to_string(folder.path("log")).unwrap_or_default());
         }
         Self { child, _stdout: stdout, log: folder.path("log"), said }
     }
 
-    /// As an operator stops it.
+    /// Sends SIGTERM and waits for a successful exit.
     pub(crate) fn stop(mut self) {
         kill_process(Pid::from_child(&self.child), Signal::TERM).expect("our own child can be signalled");
         let status = self.child.wait().expect("our own child can be waited for");
@@ -76,12 +76,12 @@ impl Started {
         self.child.id()
     }
 
-    /// Its log lines so far.
+    /// The broker's log so far.
     pub(crate) fn log(&self) -> String {
         fs::read_to_string(&self.log).expect("the log of a started broker")
     }
 
-    /// Where clients can come, by the order of the listeners.
+    /// The listeners' addresses, in their configured order.
     pub(crate) fn listening(&self) -> Vec<SocketAddr> {
         let lines = self.said.lines().filter_map(|line| line.trim_start().strip_prefix("listening "));
         lines.map(|line| line.split(' ').next().unwrap_or_default().parse().expect("address:port")).collect()
@@ -92,17 +92,17 @@ impl Started {
         let url = self.said.lines().find_map(|line| line.trim_start().strip_prefix("metrics   http://"));
         let address = url.expect("metrics are served").trim_end_matches("/metrics");
         let mut stream = TcpStream::connect(address).expect("the control thread listens");
-        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("a request is taken");
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("the request is sent");
         let mut answer = String::new();
         stream.read_to_string(&mut answer).expect("metrics are text");
-        let (head, body) = answer.split_once("\r\n\r\n").expect("an HTTP answer");
+        let (head, body) = answer.split_once("\r\n\r\n").expect("an HTTP response");
         (head.to_owned(), body.to_owned())
     }
 
-    /// Memory it holds now.
+    /// The current resident set size.
     pub(crate) fn resident_bytes(&self) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("it runs");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("the kernel says");
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("the broker is running");
+        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("the status file has VmRSS");
         let kib = line.split_whitespace().next().and_then(|kib| kib.parse::<u64>().ok()).expect("a number");
         kib * 1024
     }
@@ -122,21 +122,21 @@ impl Drop for Started {
     }
 }
 
-/// What is said on standard error by one that cannot start.
+/// Starts a broker that must refuse to start, and returns its standard error.
 pub(crate) fn refused(folder: &Folder, settings: &str) -> String {
     let binary = Path::new(env!("CARGO_BIN_EXE_millstream"));
     let ended = spawn(binary, folder, settings, "refused")
         .wait_with_output()
         .expect("our own child can be waited for");
     assert!(!ended.status.success());
-    fs::read_to_string(folder.path("refused")).expect("it was written")
+    fs::read_to_string(folder.path("refused")).expect("the log file exists")
 }
 
-/// The data is in the folder, unless the settings say where.
+/// The data directory is inside `directory`, unless the settings have `log.dirs`.
 fn spawn(binary: &Path, folder: &Folder, settings: &str, log: &str) -> Child {
     let file = folder.path("broker.toml");
-    fs::write(&file, settings).expect("a file in our own folder");
-    let log = File::create(folder.path(log)).expect("a file in our own folder");
+    fs::write(&file, settings).expect("a file in the test's directory");
+    let log = File::create(folder.path(log)).expect("a file in the test's directory");
     let mut command = Command::new(binary);
     command.args(["start", "--dev", "--config"]).arg::<&Path>(&file);
     if !settings.contains("log.dirs") {

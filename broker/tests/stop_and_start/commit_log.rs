@@ -1,4 +1,5 @@
-//! What was acknowledged from a commit log is there after a kill, and the file goes when the logs have it themselves.
+//! Records acknowledged from a commit log survive a kill, and the commit log is removed once the segments
+//! have them.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,7 +18,7 @@ use crate::wire::{Wire, batch_of};
 
 pub(super) const TOPIC: &str = "small";
 pub(super) const PARTITIONS: i32 = 12;
-/// Far more than it takes until there is a commit log.
+/// Far more rounds than are needed until a commit log is created.
 pub(super) const ROUNDS: usize = 40;
 
 pub(super) fn killed(mut server: Server) {
@@ -25,17 +26,18 @@ pub(super) fn killed(mut server: Server) {
     Wire::connect(server.address()).create_topic(TOPIC, PARTITIONS);
     for kill in 0..3 {
         produce(&server, kill, &mut acked);
-        assert!(!files(&server).is_empty(), "so many small appends make a commit log");
+        assert!(!files(&server).is_empty(), "this many small appends must create a commit log");
         server.kill();
         assert!(has_marker(&server), "Apache Kafka must refuse to start");
         if kill == 1 {
-            // As somebody else finds it who does not know them, such as Apache Kafka: the logs' own files have it all.
+            // Recover offline, as for Apache Kafka, which does not know commit logs: the segments must then
+            // have everything.
             recovered(&server);
         }
         let left = files(&server);
         server.start_again();
         check(&server, &acked);
-        until("the logs have what was left", || left.iter().all(|name| !files(&server).contains(name)));
+        until("the old commit logs are replayed and removed", || left.iter().all(|name| !files(&server).contains(name)));
     }
     produce(&server, 3, &mut acked);
     assert!(server.stop().success());
@@ -45,7 +47,7 @@ pub(super) fn killed(mut server: Server) {
     check(&server, &acked);
 }
 
-/// The commit log of the run before is replayed, and then the marker goes while the broker runs.
+/// The previous run's commit log is replayed, and then the marker is removed while the broker runs.
 pub(super) fn switched_off() {
     let (mut server, mut acked) = crashed("commit-log-off");
     server.set_arguments(&["--shards", "2", "--set", "segment_write_bytes=0"]);
@@ -67,7 +69,7 @@ pub(super) fn stopped_during_the_replay() {
     check(&server, &acked);
 }
 
-/// A killed broker with commit logs, and what it acknowledged.
+/// Returns a killed broker with commit logs, and the records that it acknowledged.
 pub(super) fn crashed(name: &str) -> (Server, BTreeMap<i32, Vec<Vec<u8>>>) {
     let (mut server, mut acked) = (Server::start(name, &["--shards", "2"]), BTreeMap::new());
     Wire::connect(server.address()).create_topic(TOPIC, PARTITIONS);
@@ -81,8 +83,8 @@ pub(super) fn has_marker(server: &Server) -> bool {
     server.data().join(MARKER).is_dir()
 }
 
-/// Not started yet, on a copy that was made while the broker ran: the partitions' files are older than the commit log.
-/// With the records that are there.
+/// Returns a stopped broker whose data looks like a copy taken while it ran: the segments are older than the
+/// commit log. Also returns the records that the segments hold.
 pub(super) fn copied(name: &str) -> (Server, BTreeMap<i32, Vec<Vec<u8>>>) {
     let mut server = Server::start(name, &["--shards", "1", "--set", "commit_log_bytes=131072"]);
     let mut acked = BTreeMap::new();
@@ -93,7 +95,7 @@ pub(super) fn copied(name: &str) -> (Server, BTreeMap<i32, Vec<Vec<u8>>>) {
     let is_written = |index| batches(&read(index)).map_while(Result::ok).count() == ROUNDS;
     until("the segments have all batches", || (0..PARTITIONS).all(is_written));
     let copies: Vec<Vec<u8>> = (0..PARTITIONS).map(read).collect();
-    // The commit log is used again from its beginning: it has nothing any more of what follows the copy.
+    // Wrap the commit log around, so that it no longer has the records that follow the copy.
     (1..8).for_each(|time| produce(&server, time, &mut acked));
     server.kill();
     for (index, copy) in (0..PARTITIONS).zip(copies) {
@@ -120,7 +122,8 @@ pub(super) fn older_files() {
     learns_of_the_loss(&server, TOPIC, 0, 2 * ROUNDS as i64, ROUNDS as i64);
 }
 
-/// The deletion has the controller's turn and waits for logs that are being opened; these wait for new leader epochs.
+/// The deletion holds the controller's lock and waits for logs that are being opened, which in turn wait for
+/// new leader epochs.
 pub(super) fn older_files_of_a_deleted_topic() {
     let (mut server, _) = copied("copied-deleted");
     server.start_again();
@@ -154,7 +157,7 @@ pub(super) fn check(server: &Server, acked: &BTreeMap<i32, Vec<Vec<u8>>>) {
             let records = read.records.expect("records");
             let before = offset;
             for batch in batches(&records) {
-                let batch = batch.expect("whole batches");
+                let batch = batch.expect("complete batches");
                 assert_eq!(batch.base_offset(), offset as i64);
                 let value = &values[offset];
                 assert!(batch.bytes().windows(value.len()).any(|bytes| bytes == value), "offset {offset}");
@@ -165,7 +168,7 @@ pub(super) fn check(server: &Server, acked: &BTreeMap<i32, Vec<Vec<u8>>>) {
     }
 }
 
-/// Commit logs in the data directory.
+/// The names of the commit logs in the data directory.
 pub(super) fn files(server: &Server) -> Vec<String> {
     let entries = fs::read_dir(server.data()).expect("a data directory");
     let names = entries.map(|entry| entry.expect("an entry").file_name().into_string().expect("a name"));
@@ -175,7 +178,7 @@ pub(super) fn files(server: &Server) -> Vec<String> {
 pub(super) fn until(what: &str, is_so: impl Fn() -> bool) {
     let patience = Instant::now() + Duration::from_secs(20);
     while !is_so() {
-        assert!(Instant::now() < patience, "not so: {what}");
+        assert!(Instant::now() < patience, "timed out waiting until {what}");
         thread::sleep(Duration::from_millis(20));
     }
 }

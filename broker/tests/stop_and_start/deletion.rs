@@ -1,4 +1,4 @@
-//! Topics that are deleted, and what is left of them when the broker dies meanwhile.
+//! Topic deletion, and what is left when the broker crashes during it.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -33,7 +33,7 @@ pub(crate) fn delete(wire: &mut Wire, topic: &str) {
     assert_eq!(answer.responses[0].error_code, 0, "{topic} is deleted");
 }
 
-/// Folders of partitions, whatever became of them.
+/// The topic's partition directories, including renamed ones.
 fn folders(data: &Path, topic: &str) -> BTreeSet<String> {
     let entries = fs::read_dir(data).expect("the data directory");
     let names = entries.map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned());
@@ -53,14 +53,14 @@ fn until_folders_are(server: &Server, topic: &str, expected: &[&str]) {
 }
 
 fn copy(from: &Path, to: &Path) {
-    fs::create_dir(to).expect("a new folder");
-    for entry in fs::read_dir(from).expect("a folder") {
+    fs::create_dir(to).expect("a new directory");
+    for entry in fs::read_dir(from).expect("a directory") {
         let entry = entry.expect("an entry");
         fs::copy(entry.path(), to.join(entry.file_name())).expect("a copy");
     }
 }
 
-/// As a crash leaves them: one folder that was not renamed yet, and one that was not emptied yet.
+/// Recreates what a crash can leave: one directory not yet renamed, and one not yet emptied.
 pub(crate) fn leftovers(mut server: Server) {
     let mut wire = Wire::connect(server.address());
     wire.create_topic("gone", 2);
@@ -69,7 +69,7 @@ pub(crate) fn leftovers(mut server: Server) {
     server.kill();
     let data = server.data();
     let kept = data.join("kept");
-    fs::create_dir(&kept).expect("a new folder");
+    fs::create_dir(&kept).expect("a new directory");
     for index in 0..2 {
         copy(&data.join(format!("gone-{index}")), &kept.join(index.to_string()));
     }
@@ -90,7 +90,8 @@ pub(crate) fn leftovers(mut server: Server) {
     check_numbers(&mut Wire::connect(server.address()), "gone", 0, 5);
 }
 
-/// Again and again, with no time in between: the old folder is on its way out when the new one comes.
+/// Deletes and recreates a topic without a pause, so the old directory is still being removed when the new
+/// one is created.
 pub(crate) fn made_again(mut server: Server) {
     const PARTITIONS: i32 = 4;
     let mut wire = Wire::connect(server.address());
@@ -101,7 +102,7 @@ pub(crate) fn made_again(mut server: Server) {
             produce_numbers(&mut wire, "again", index, count);
         }
         if round % 10 == 9 {
-            // What an earlier deletion still does must not touch this.
+            // An earlier deletion that is still in progress must not touch the new topic.
             thread::sleep(Duration::from_millis(300));
             for index in 0..PARTITIONS {
                 check_numbers(&mut wire, "again", index, count);
@@ -118,7 +119,7 @@ pub(crate) fn made_again(mut server: Server) {
     until_folders_are(&server, "again", &[]);
 }
 
-/// A start opens no log before somebody asks for it.
+/// A start opens no log until it is first used.
 pub(crate) fn never_opened(mut server: Server) {
     let mut wire = Wire::connect(server.address());
     wire.create_topic("asleep", 3);
@@ -131,7 +132,7 @@ pub(crate) fn never_opened(mut server: Server) {
     until_folders_are(&server, "asleep", &[]);
 }
 
-/// At any moment of it.
+/// Kills the broker at various points of a deletion.
 pub(crate) fn killed(mut server: Server) {
     for round in 0..8 {
         let mut wire = Wire::connect(server.address());
@@ -144,7 +145,7 @@ pub(crate) fn killed(mut server: Server) {
         server.kill();
         server.start_again();
         let mut wire = Wire::connect(server.address());
-        // Whether the deletion was decided is seen in whether the name is free.
+        // The second deletion's result shows whether the first was committed.
         let answer: DeleteTopicsResponse = wire.ask(5, &delete_request("doomed"));
         println!("round {round}: deleted again with {}", answer.responses[0].error_code);
     }

@@ -1,4 +1,4 @@
-//! A disk of a few megabytes, in a mount namespace of the broker's own.
+//! Full-disk tests on a small tmpfs, in the broker's own mount namespace.
 #![allow(clippy::disallowed_methods, reason = "real files")]
 
 use std::fs::{self, File};
@@ -19,11 +19,11 @@ use crate::wire::{Wire, batch_of};
 
 const DISK_MIB: u64 = 256;
 const BATCH_BYTES: usize = 500_000;
-/// Cores look by themselves how much room there is, each so often.
+/// Each core checks the free space periodically; this is long enough for all to do so.
 const LOOKED_MAX: Duration = Duration::from_secs(3);
 const HEALED_MAX: Duration = Duration::from_secs(10);
 
-/// Whether a test may mount a disk of its own; says why not.
+/// Whether the test can mount a private disk. Prints the reason if not.
 fn can_mount() -> bool {
     let mut try_it = Command::new("unshare");
     let outcome = try_it.args(["-Urm", "sh", "-c", "mount -t tmpfs -o size=1m tmpfs /tmp"]).output();
@@ -38,7 +38,8 @@ fn can_mount() -> bool {
     false
 }
 
-/// Others fill the disk, too, and ask for no reserve. Whoever wants to change metadata then hears so, and may later.
+/// Other programs fill the disk, ignoring the reserve. Metadata changes then fail with an error, and succeed
+/// once there is space.
 pub(crate) fn without_room_for_metadata() {
     if !can_mount() {
         return;
@@ -53,26 +54,26 @@ pub(crate) fn without_room_for_metadata() {
         let mut file = File::create(&others).expect("the broker's disk is seen from here");
         while file.write_all(&[7; 4096]).is_ok() {}
         let refused = (first..first + 2000).find(|at| create(wire, *at) != ErrorCode::NONE);
-        first = refused.expect("metadata needs room, too");
+        first = refused.expect("metadata writes eventually fail on a full disk");
         first
     };
     let refused = refused_on_full_disk(&mut wire);
     let error = create(&mut wire, refused);
-    assert_eq!(error, ErrorCode::KAFKA_STORAGE_ERROR, "nobody waits behind the one that was refused");
+    assert_eq!(error, ErrorCode::KAFKA_STORAGE_ERROR, "a request after a rejected one fails too, instead of waiting");
     fs::remove_file(&others).expect("our own file");
     let began = Instant::now();
     while create(&mut wire, refused) != ErrorCode::NONE {
-        assert!(began.elapsed() < HEALED_MAX, "there is room again");
+        assert!(began.elapsed() < HEALED_MAX, "topic creation did not recover after space was freed");
         thread::sleep(Duration::from_millis(50));
     }
     refused_on_full_disk(&mut wire);
     let request =
         DeleteTopicsRequest { topic_names: vec!["t0".to_owned()], timeout_ms: 10_000, ..Default::default() };
     let answer: DeleteTopicsResponse = wire.ask(5, &request);
-    assert_eq!(answer.responses[0].error_code, 0, "it is the way out");
+    assert_eq!(answer.responses[0].error_code, 0, "deleting a topic must work on a full disk");
 }
 
-/// A topic of so many partitions that its records fill what room there is ahead.
+/// Creates a topic with enough partitions that its records use up the metadata log's preallocated space.
 fn create(wire: &mut Wire, at: i32) -> ErrorCode {
     let topic = CreatableTopic {
         name: format!("t{at}"),
@@ -105,24 +106,24 @@ pub(crate) fn check() {
         assert!(taken * BATCH_BYTES < (DISK_MIB as usize) << 20, "the disk does not get full");
     };
     println!("full after {taken} batches");
-    assert_eq!(error, ErrorCode::KAFKA_STORAGE_ERROR, "one that clients try again after");
+    assert_eq!(error, ErrorCode::KAFKA_STORAGE_ERROR, "the error must be retriable");
     let began = Instant::now();
     while wire.produce("other", 1, &batch).error_code != error.0 {
-        assert!(began.elapsed() < LOOKED_MAX, "room is kept from all alike, once each core has looked");
+        assert!(began.elapsed() < LOOKED_MAX, "every core must reject appends after its next free space check");
         thread::sleep(Duration::from_millis(50));
     }
     server.assert_alive();
-    assert_eq!(wire.fetch("fills", 0, 0, 1).high_watermark, taken as i64, "reading goes on");
+    assert_eq!(wire.fetch("fills", 0, 0, 1).high_watermark, taken as i64, "fetches still work");
     let request = DeleteTopicsRequest {
         topic_names: vec!["fills".to_owned()],
         timeout_ms: 10_000,
         ..Default::default()
     };
     let answer: DeleteTopicsResponse = wire.ask(5, &request);
-    assert_eq!(answer.responses[0].error_code, 0, "deleting goes on");
+    assert_eq!(answer.responses[0].error_code, 0, "deletion still works");
     let began = Instant::now();
     while wire.produce("other", 0, &batch).error_code != 0 {
-        assert!(began.elapsed() < HEALED_MAX, "there is room again, and nothing is taken");
+        assert!(began.elapsed() < HEALED_MAX, "appends are still rejected after space was freed");
         thread::sleep(Duration::from_millis(50));
     }
     assert_eq!(wire.fetch("other", 0, 0, 1).high_watermark, 1);

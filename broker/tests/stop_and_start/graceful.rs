@@ -14,13 +14,13 @@ use crate::wire::{Heard, Wire, answer, batch_of, fetch_request, frame, produce_r
 
 const TOPIC: &str = "stops";
 const PRODUCERS: i32 = 4;
-/// Requests that a producer has under way.
+/// The number of requests that a producer has in flight.
 const AHEAD: usize = 5;
 const CLEAN_MARKER: &str = ".kafka_cleanshutdown";
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Producers go on until they are cut off. What they were told is there after the restart, and the stop is a
-/// clean one.
+/// Producers run until they are disconnected. The shutdown is clean, and all acknowledged records are there
+/// after the restart.
 pub(crate) fn under_load(mut server: Server) {
     let address = server.address();
     Wire::connect(address).create_topic(TOPIC, PRODUCERS);
@@ -30,23 +30,23 @@ pub(crate) fn under_load(mut server: Server) {
     let began = Instant::now();
     let status = server.stop();
     println!("stopped after {:?}", began.elapsed());
-    assert!(status.success(), "an asked-for stop is no failure: {status}");
+    assert!(status.success(), "a requested shutdown must exit successfully: {status}");
     let acknowledged: Vec<_> =
-        producers.into_iter().map(|producer| producer.join().expect("a producer that was cut off")).collect();
+        producers.into_iter().map(|producer| producer.join().expect("the producer thread finishes")).collect();
     assert!(acknowledged.iter().all(|count| *count > 0), "something was acknowledged: {acknowledged:?}");
     for file in [CLEAN_MARKER, "recovery-point-offset-checkpoint", "replication-offset-checkpoint"] {
         assert!(server.data().join(file).exists(), "{file} is left by a clean stop");
     }
     server.start_again();
-    assert!(!server.data().join(CLEAN_MARKER).exists(), "from now on a crash is a crash");
+    assert!(!server.data().join(CLEAN_MARKER).exists(), "a start must remove the clean shutdown marker");
     let mut wire = Wire::connect(address);
     for (index, count) in acknowledged.into_iter().enumerate() {
         check_numbers(&mut wire, TOPIC, index as i32, count);
     }
 }
 
-/// How many of its batches, each of one number more, were acknowledged. They are, in order, or the connection
-/// is closed; none is refused.
+/// Produces consecutive numbers until the connection is closed, and returns how many were acknowledged.
+/// Acknowledgements must be in order, and no batch may be rejected.
 fn produce_until_closed(address: SocketAddr, index: i32) -> u64 {
     let mut wire = Wire::connect(address);
     let (mut sent, mut acknowledged) = (0u64, 0);
@@ -68,7 +68,7 @@ fn produce_until_closed(address: SocketAddr, index: i32) -> u64 {
     }
 }
 
-/// The partition holds the numbers from 0 to at least `acknowledged`, each once.
+/// Checks that the partition holds the numbers from 0 to at least `acknowledged`, each once.
 pub(crate) fn check_numbers(wire: &mut Wire, topic: &str, index: i32, acknowledged: u64) {
     let mut decompressor = Decompressor::new();
     let mut next = 0u64;
@@ -103,7 +103,7 @@ pub(crate) fn with_a_waiting_consumer(mut server: Server) {
     assert!(took < Duration::from_secs(5), "a waiting consumer held up the stop for {took:?}");
 }
 
-/// What holds up the first is a client that does not take its answer.
+/// A client that does not read its response delays the first shutdown.
 pub(crate) fn twice(mut server: Server) {
     let mut wire = Wire::connect(server.address());
     wire.create_topic(TOPIC, 1);
@@ -112,7 +112,7 @@ pub(crate) fn twice(mut server: Server) {
         assert_eq!(wire.produce(TOPIC, 0, &batch).error_code, 0);
     }
     let mut deaf = Wire::connect(server.address());
-    // Of the newest, which are answered at once and all together: more than the sockets take.
+    // Fetch the newest records, which are returned at once in one response that exceeds the socket buffers.
     let request = fetch_request(TOPIC, 0, 8, i32::MAX);
     deaf.send(&frame(12, 1, &request)).expect("sent");
     thread::sleep(Duration::from_millis(200));
@@ -126,5 +126,5 @@ pub(crate) fn twice(mut server: Server) {
     assert_eq!((status.code(), status.signal()), (Some(143), None), "as a shell reports SIGTERM");
     server.start_again();
     let fetched = Wire::connect(server.address()).fetch(TOPIC, 0, 0, 1);
-    assert_eq!(fetched.high_watermark, 20, "what was acknowledged is there all the same");
+    assert_eq!(fetched.high_watermark, 20, "acknowledged records survive a forced exit");
 }

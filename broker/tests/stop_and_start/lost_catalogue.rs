@@ -1,5 +1,5 @@
-//! Files in the data directory count, whatever Millstream's own notes of them say: notes may be lost, older or newer than the
-//! files, or from before somebody else ran.
+//! The log files are authoritative over Millstream's catalogues, which may be lost, older or newer than the
+//! files, or from before Apache Kafka ran on the data.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -54,7 +54,7 @@ fn remove_catalogues(data: &Path) {
     for entry in fs::read_dir(data).expect("a data directory") {
         let path = entry.expect("an entry").path();
         if path.display().to_string().contains("millstream-catalogue") {
-            fs::remove_file(path).expect("nobody uses it now");
+            fs::remove_file(path).expect("the broker is stopped");
         }
     }
 }
@@ -63,7 +63,7 @@ fn log(server: &Server, folder: &str) -> PathBuf {
     server.data().join(folder).join("00000000000000000000.log")
 }
 
-/// Lines of a level that name the partition.
+/// The log lines of a level that name the partition.
 fn said(server: &Server, level: &str) -> Vec<String> {
     let said = server.said();
     let lines = said.lines().filter(|line| line.contains(level) && line.contains("orders-0"));
@@ -80,7 +80,7 @@ pub(super) fn deleted_records(mut server: Server) {
     assert_eq!((offset(&server, EARLIEST), offset(&server, LATEST)), (Ok(5), Ok(10)));
     delete_before(&server, 7);
     let file = server.data().join("log-start-offset-checkpoint");
-    until("the start is noted while the broker runs", || {
+    until("the log start offset is checkpointed while the broker runs", || {
         fs::read_to_string(&file).is_ok_and(|text| text.contains("orders 0 7"))
     });
     server.kill();
@@ -89,8 +89,8 @@ pub(super) fn deleted_records(mut server: Server) {
     assert_eq!((offset(&server, EARLIEST), offset(&server, LATEST)), (Ok(7), Ok(10)));
 }
 
-/// Nobody asks for the log between a crash and a stop in order. Apache Kafka does not start on a file with zeros behind its
-/// content where that marker says that all is well.
+/// The log is not used between a crash and a clean shutdown. Apache Kafka does not start on a segment with
+/// trailing zeros if the clean shutdown marker exists.
 pub(super) fn stopped_soon_after_a_crash(mut server: Server) {
     Wire::connect(server.address()).create_topic(TOPIC, 1);
     append(&server, 200, 500);
@@ -98,18 +98,18 @@ pub(super) fn stopped_soon_after_a_crash(mut server: Server) {
         let bytes = fs::read(log(server, "orders-0")).unwrap_or_default();
         bytes.ends_with(&[0; 1000])
     };
-    until("there is room ahead of the content", || ends_in_zeros(&server));
+    until("the segment is preallocated", || ends_in_zeros(&server));
     server.kill();
     server.start_again();
     assert!(server.stop().success());
     assert!(!ends_in_zeros(&server));
     let points =
-        fs::read_to_string(server.data().join("recovery-point-offset-checkpoint")).expect("it was stopped");
+        fs::read_to_string(server.data().join("recovery-point-offset-checkpoint")).expect("the shutdown wrote a checkpoint");
     assert!(points.contains("orders 0 200"), "{points}");
 }
 
-/// Notes are also written while the broker runs, soon after logs were recovered: here in the middle of the stop that recovers
-/// them. That stop's own notes count.
+/// Checkpoints are also written while the broker runs, soon after logs are recovered: here, during the
+/// shutdown that recovers them. The shutdown's own checkpoints must win.
 pub(super) fn many_stopped_soon_after_a_crash(mut server: Server) {
     const PARTITIONS: i32 = 20;
     Wire::connect(server.address()).create_topic(TOPIC, PARTITIONS);
@@ -120,11 +120,11 @@ pub(super) fn many_stopped_soon_after_a_crash(mut server: Server) {
         }
         server.kill();
         server.start_again();
-        // The stop meets them at another time in each round.
+        // Shut down at a different point in each round.
         thread::sleep(Duration::from_millis(20 * round));
         assert!(server.stop().success());
         let points = fs::read_to_string(server.data().join("recovery-point-offset-checkpoint"))
-            .expect("it was stopped");
+            .expect("the shutdown wrote a checkpoint");
         let is_noted = |partition: &i32| points.contains(&format!("orders {partition} {round}\n"));
         let missing: Vec<_> = (0..PARTITIONS).filter(|partition| !is_noted(partition)).collect();
         assert_eq!(missing, Vec::<i32>::new(), "round {round}");
@@ -132,7 +132,7 @@ pub(super) fn many_stopped_soon_after_a_crash(mut server: Server) {
     }
 }
 
-/// One byte of a batch in the middle is another one; those behind it were acknowledged.
+/// One byte of a batch is corrupt, and the batches after it were acknowledged.
 pub(super) fn changed_byte(mut server: Server) {
     Wire::connect(server.address()).create_topic(TOPIC, 1);
     append(&server, 10, 300);
@@ -142,25 +142,25 @@ pub(super) fn changed_byte(mut server: Server) {
     let mut bytes = fs::read(&path).expect("the log");
     let begin = bytes.windows(20).position(|part| part == [b'0'; 20]).expect("the first value");
     bytes[begin + 10] ^= 1;
-    fs::write(&path, &bytes).expect("nobody uses it now");
+    fs::write(&path, &bytes).expect("the broker is stopped");
     server.start_again();
-    // Whether it is served in part or not at all: it is said.
+    // Whether the log is served in part or not at all, an error must be logged.
     let end = offset(&server, LATEST);
     let lines = said(&server, "ERROR");
     assert!(!lines.is_empty() && end != Ok(10), "{end:?}: {lines:?}");
 }
 
-/// A sector of a batch is lost, as after a power cut, and whole ones follow: they may have been read.
+/// A sector of a batch is lost, as after a power loss. The intact batches that follow may have been read.
 pub(super) fn cut_with_batches_behind(mut server: Server) {
     Wire::connect(server.address()).create_topic(TOPIC, 1);
     append(&server, 10, 3000);
     server.kill();
     let path = log(&server, "orders-0");
     let mut bytes = fs::read(&path).expect("the log");
-    let before = batches(&bytes).take(3).map(|batch| batch.expect("whole batches").bytes().len());
+    let before = batches(&bytes).take(3).map(|batch| batch.expect("complete batches").bytes().len());
     let sector = (before.sum::<usize>() + 500).next_multiple_of(512);
     bytes[sector..sector + 512].fill(0);
-    fs::write(&path, &bytes).expect("nobody uses it now");
+    fs::write(&path, &bytes).expect("the broker is stopped");
     remove_catalogues(&server.data());
     server.start_again();
     assert_eq!(offset(&server, LATEST), Ok(3));
@@ -168,7 +168,8 @@ pub(super) fn cut_with_batches_behind(mut server: Server) {
     learns_of_the_loss(&server, TOPIC, 0, 10, 3);
 }
 
-/// The folder was copied some time before the rest of the directory, from a running broker.
+/// The partition's directory was copied from a running broker some time before the rest of the data
+/// directory.
 pub(super) fn copied_while_running(mut server: Server) {
     Wire::connect(server.address()).create_topic(TOPIC, 1);
     append(&server, 100, 500);
@@ -178,11 +179,11 @@ pub(super) fn copied_while_running(mut server: Server) {
     let copy = fs::read(&path).expect("the log");
     append(&server, 400, 500);
     assert!(server.stop().success());
-    // As if it had been killed: the marker of a clean stop is the last thing that it writes.
-    fs::remove_file(server.data().join(".kafka_cleanshutdown")).expect("it was stopped in order");
-    fs::write(&path, copy).expect("nobody uses it now");
+    // Make it look like a kill: the clean shutdown marker is the last thing that the broker writes.
+    fs::remove_file(server.data().join(".kafka_cleanshutdown")).expect("the shutdown was clean");
+    fs::write(&path, copy).expect("the broker is stopped");
     server.start_again();
-    let end = offset(&server, LATEST).expect("nothing is damaged");
+    let end = offset(&server, LATEST).expect("the log is not corrupt");
     assert!((1..500).contains(&end), "{end}");
     let lines = said(&server, "ERROR");
     assert!(
@@ -204,12 +205,12 @@ pub(super) fn merged_by_somebody_else(mut server: Server) {
     assert!(server.stop().success());
     let folder = server.data().join("orders-0");
     let mut logs: Vec<_> =
-        fs::read_dir(&folder).expect("its folder").map(|entry| entry.expect("an entry").path()).collect();
+        fs::read_dir(&folder).expect("the partition's directory").map(|entry| entry.expect("an entry").path()).collect();
     logs.retain(|path| path.extension().is_some_and(|end| end == "log"));
     logs.sort();
     assert!(logs.len() > 2, "{logs:?}");
     let merged = [fs::read(&logs[0]).expect("a segment"), fs::read(&logs[1]).expect("a segment")].concat();
-    fs::write(&logs[0], merged).expect("nobody uses it now");
+    fs::write(&logs[0], merged).expect("the broker is stopped");
     for end in ["log", "index", "timeindex"] {
         let _ = fs::remove_file(logs[1].with_extension(end));
         let _ = fs::remove_file(logs[0].with_extension(end).with_extension("index"));
@@ -224,7 +225,7 @@ pub(super) fn merged_by_somebody_else(mut server: Server) {
         assert_eq!(found.error_code, 0);
         let records = found.records.expect("records");
         for batch in batches(&records) {
-            let batch = batch.expect("whole batches");
+            let batch = batch.expect("complete batches");
             assert_eq!(batch.base_offset(), next);
             next = batch.next_offset();
         }
@@ -232,15 +233,15 @@ pub(super) fn merged_by_somebody_else(mut server: Server) {
     assert_eq!(said(&server, "ERROR"), Vec::<String>::new());
 }
 
-/// What Apache Kafka leaves when it has led the metadata log and was stopped in order.
+/// Writes what Apache Kafka leaves after it has led the metadata log and shut down cleanly.
 fn lead_as_kafka(data: &Path) {
     let path = data.join("__cluster_metadata-0/quorum-state");
-    let text = fs::read_to_string(&path).expect("ours has one, too");
+    let text = fs::read_to_string(&path).expect("Millstream writes quorum-state too");
     let epoch = text.split("\"leaderEpoch\":").nth(1).expect("an epoch");
     let epoch: i32 = epoch.split([',', '}']).next().expect("a number").trim().parse().expect("a number");
     let kafkas =
         format!("{{\"leaderId\":1,\"leaderEpoch\":{},\"votedId\":-1,\"data_version\":1}}", epoch + 1);
-    fs::write(path, kafkas).expect("nobody uses it now");
+    fs::write(path, kafkas).expect("the broker is stopped");
     let marker = "{\"version\":0,\"brokerEpoch\":9999}";
-    fs::write(data.join(".kafka_cleanshutdown"), marker).expect("nobody uses it now");
+    fs::write(data.join(".kafka_cleanshutdown"), marker).expect("the broker is stopped");
 }

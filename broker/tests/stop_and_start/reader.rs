@@ -1,4 +1,5 @@
-//! A consumer that had read further than the log reached when it was opened, and comes when others have got those offsets.
+//! A consumer that had read past the end of the recovered log, and returns after those offsets have been
+//! reused.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
@@ -8,11 +9,11 @@ use protocol::messages::{FetchResponse, OffsetForLeaderEpochRequest, OffsetForLe
 use crate::process::Server;
 use crate::wire::{Wire, fetch_request};
 
-/// It has read everything below `read_to` in epoch 0, of which there is nothing from `end` on.
+/// Checks that a consumer that has read up to `read_to` in epoch 0 learns that this epoch now ends at `end`.
 pub(super) fn learns_of_the_loss(server: &Server, topic: &str, index: i32, read_to: i64, end: i64) {
     let mut wire = Wire::connect(server.address());
     let fenced = fetch(&mut wire, (topic, index), read_to, 0);
-    assert_eq!(ErrorCode(fenced.error_code), ErrorCode::FENCED_LEADER_EPOCH, "it looks for the new epoch");
+    assert_eq!(ErrorCode(fenced.error_code), ErrorCode::FENCED_LEADER_EPOCH, "the consumer must refresh its leader epoch");
     let fetched = fetch(&mut wire, (topic, index), read_to, 1);
     assert_eq!(fetched.error_code, 0);
     assert_eq!(fetched.diverging_epoch, EpochEndOffset { epoch: 0, end_offset: end });

@@ -16,10 +16,10 @@ const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
 fn recover(server: &Server) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
-    command.args(["recover", "--data-dir"]).arg(server.data()).output().expect("it runs")
+    command.args(["recover", "--data-dir"]).arg(server.data()).output().expect("the binary runs")
 }
 
-/// Recovers a broker that does not run, and returns the standard output.
+/// Recovers a stopped broker's data, and returns the standard output.
 pub(super) fn recovered(server: &Server) -> String {
     let done = recover(server);
     assert!(done.status.success(), "{done:?}");
@@ -66,7 +66,7 @@ fn records_of_a_deleted_topic_do_not_come_back_in_its_successor() {
     server.kill();
     assert!(recovered(&server).ends_with(": recovered; no commit log is left\n"));
     server.start_again();
-    // It checks that offsets begin at 0.
+    // `produce` checks that offsets start at 0.
     produce(&server, 1, &mut BTreeMap::new());
 }
 
@@ -75,14 +75,14 @@ fn records_of_a_deleted_topic_do_not_come_back_in_its_successor() {
 fn a_clean_shutdown_marker_beside_commit_logs_is_removed() {
     let (mut server, acked) = crashed("recover-clean-marker");
     let marker = server.data().join(CLEAN_SHUTDOWN);
-    fs::write(&marker, "{\"version\":0,\"brokerEpoch\":7}").expect("nobody uses it now");
+    fs::write(&marker, "{\"version\":0,\"brokerEpoch\":7}").expect("the broker is stopped");
     recovered(&server);
     assert!(!marker.exists());
     server.start_again();
     check(&server, &acked);
 }
 
-/// A blank sector looks like a torn write, unless it is known to lie below the recovery point.
+/// A blank sector looks like a torn write, unless it is known to be below the recovery point.
 #[test]
 fn old_damage_truncates_nothing_when_the_metadata_log_is_not_named() {
     let (mut server, mut acked) = (Server::start("recover-old-damage", &["--shards", "1"]), BTreeMap::new());
@@ -96,7 +96,7 @@ fn old_damage_truncates_nothing_when_the_metadata_log_is_not_named() {
     let segment = server.data().join(format!("{TOPIC}-0/00000000000000000000.log"));
     let mut damaged = fs::read(&segment).expect("a segment");
     damaged[512..1024].fill(0);
-    fs::write(&segment, &damaged).expect("nobody uses it now");
+    fs::write(&segment, &damaged).expect("the broker is stopped");
     fs::remove_dir_all(server.data().join(METADATA_LOG)).expect("it is in the data directory");
     let done = recover(&server);
     assert!(fs::read(&segment).expect("a segment").starts_with(&damaged[..2048]), "{done:?}");

@@ -14,7 +14,7 @@ use crate::{check_served, settings, unpacked_as};
 
 const BOTH: &[&str] = &["recover", "--data-dir", "data/a", "--data-dir", "data/b"];
 
-/// With markers, as this version would have left them.
+/// The power loss fixture, with the markers that this version would have left.
 fn after_power_cut(name: &str) -> Folder {
     let folder = unpacked_as("format-1-power-cut", name);
     for dir in ["a", "b"] {
@@ -23,10 +23,10 @@ fn after_power_cut(name: &str) -> Folder {
     folder
 }
 
-/// Standard output, then standard error.
+/// Runs a command, checks its exit code, and returns standard output followed by standard error.
 fn run(folder: &Folder, arguments: &[&str], code: i32) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
-    let done = command.args(arguments).current_dir(folder.path("")).output().expect("it runs");
+    let done = command.args(arguments).current_dir(folder.path("")).output().expect("the binary runs");
     let said = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
     assert_eq!(done.status.code(), Some(code), "{said}");
     said
@@ -87,7 +87,7 @@ fn segments_are_complete_afterwards_and_the_shutdown_stays_unclean() {
     assert_eq!(notes(), [false; 3]);
     assert_eq!(run(&folder, BOTH, 0), "data/a: nothing to recover\ndata/b: nothing to recover\n");
 
-    // As if it had been killed before it removed them.
+    // As if `recover` had been killed before it removed the commit logs.
     for (bytes, path) in commit_logs {
         fs::write(path, bytes).expect("a file of our own");
     }

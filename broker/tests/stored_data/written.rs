@@ -1,4 +1,4 @@
-//! What clients stored, and what they must find again.
+//! Writes the fixtures' data, and checks that clients can read it back.
 
 use std::path::Path;
 use std::time::Duration;
@@ -30,7 +30,7 @@ struct Stored {
 const TIME: i64 = 4_102_444_800_000;
 const BATCHES: i64 = 30;
 const RECORDS: i64 = 3;
-/// Small enough for the commit log, which is all that has the last of them.
+/// The records of `small` go through the commit log, which alone has the last of them.
 pub(crate) const SMALL_PARTITIONS: i32 = 6;
 pub(crate) const SMALL: i64 = 25;
 const KEYS: i64 = 20;
@@ -88,7 +88,7 @@ fn append(wire: &mut Wire, topic: &str, partition: i32, batch: &[u8], offset: i6
     assert_eq!((answer.error_code, answer.base_offset), (0, offset), "{topic}-{partition}");
 }
 
-/// The last batch of an idempotent producer.
+/// Batch number `at` of an idempotent producer.
 fn idempotent(producer_id: i64, at: i64) -> Vec<u8> {
     let base_sequence = i32::try_from(at * RECORDS).expect("a few");
     let header = BatchHeader { producer_id, producer_epoch: 0, base_sequence, ..Default::default() };
@@ -127,7 +127,7 @@ pub(crate) fn write(wire: &mut Wire, data: &Path) {
     }
     write_table(wire, data);
     commit(wire);
-    // The catalogues know of all that by now, and of nothing that follows.
+    // Wait until the catalogues cover everything so far. They will not cover what follows.
     thread::sleep(Duration::from_secs(7));
     create(wire, "small", SMALL_PARTITIONS, NONE);
     for offset in 0..SMALL {
@@ -138,8 +138,8 @@ pub(crate) fn write(wire: &mut Wire, data: &Path) {
     }
 }
 
-/// As a power cut leaves the files of a killed 0.1.0: zeros for the last batches of `small` that went through a
-/// commit log, for it wrote them to their segments without an fsync.
+/// Simulates a power loss on the files of a killed 0.1.0 broker: zeroes the last batches of `small` that went
+/// through a commit log, because that version wrote them to their segments without an fsync.
 pub(crate) fn lose_page_cache(data: &Path) {
     for dir in ["a", "b"].map(|dir| data.join(dir)) {
         let files =
@@ -155,7 +155,7 @@ pub(crate) fn lose_page_cache(data: &Path) {
             }
             let synced_bytes = synced.concat().len();
             bytes[synced_bytes..].fill(0);
-            fs::write(path, bytes).expect("nobody uses it now");
+            fs::write(path, bytes).expect("the broker is stopped");
         }
     }
 }
@@ -173,7 +173,7 @@ fn row(offset: i64) -> Stored {
     Stored { offset, timestamp: TIME + offset, key, value: Some(value("table", 0, offset)) }
 }
 
-/// Until most of it is compacted.
+/// Writes the compacted topic and waits until most of it is compacted.
 fn write_table(wire: &mut Wire, data: &Path) {
     create(wire, "table", 1, TABLE);
     for offset in 0..KEYS * ROUNDS {
@@ -236,7 +236,7 @@ fn read(wire: &mut Wire, topic: &str, partition: i32) -> (Vec<Stored>, i64) {
         }
         let mut decompressor = Decompressor::new();
         for batch in batches(&bytes) {
-            let batch = batch.expect("whole batches");
+            let batch = batch.expect("complete batches");
             for record in batch.records(&mut decompressor, 1 << 20).expect("records") {
                 let record = record.expect("a record");
                 let (key, value) = (record.key.map(<[u8]>::to_vec), record.value.map(<[u8]>::to_vec));
@@ -270,7 +270,7 @@ pub(crate) fn check(wire: &mut Wire) {
     }
     let (records, producer_id) = read(wire, "exactly-once", 0);
     assert_eq!(records, all("exactly-once", 0, 0..BATCHES * RECORDS));
-    // A retry of what was acknowledged back then is not stored again.
+    // A retry of a batch that the old version acknowledged is not stored again.
     append(wire, "exactly-once", 0, &idempotent(producer_id, BATCHES - 1), (BATCHES - 1) * RECORDS);
     check_table(wire);
     check_offsets(wire);

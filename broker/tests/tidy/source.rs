@@ -1,6 +1,6 @@
-//! Rust source as text: comments and strings blanked, words found, use trees expanded.
+//! Text processing of Rust source: blanks comments and strings, finds words, and expands use trees.
 
-/// The source with comments and the insides of strings turned to spaces; lines stay where they are.
+/// The source with comments and string contents replaced by spaces. Line numbers are preserved.
 pub(crate) fn blanked(source: &str) -> String {
     let bytes = source.as_bytes();
     let mut out = bytes.to_vec();
@@ -14,7 +14,8 @@ pub(crate) fn blanked(source: &str) -> String {
                 let hashes = raw_string(bytes, at).unwrap_or(0);
                 find(source, at + hashes + 2, &format!("\"{}", "#".repeat(hashes))) + 1 + hashes
             }
-            // A quote starts a character only if one ends two or a few bytes on; otherwise it is a lifetime.
+            // A quote starts a character literal only if an escape or a closing quote follows; otherwise it
+            // starts a lifetime.
             b'\'' if bytes.get(at + 1) == Some(&b'\\') => find(source, at + 3, "'") + 1,
             b'\'' if bytes.get(at + 2) == Some(&b'\'') => at + 3,
             _ => {
@@ -56,7 +57,7 @@ fn is_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_'
 }
 
-/// The code up to an inline `mod tests { .. }`, which stands last.
+/// The code up to an inline `mod tests { .. }`, which must come last.
 pub(crate) fn without_tests(code: &str) -> &str {
     let starts_tests = |rest: &str| {
         let rest = rest.trim_start();
@@ -67,7 +68,7 @@ pub(crate) fn without_tests(code: &str) -> &str {
     tests.map_or(code, |(at, _)| &code[..at])
 }
 
-/// Where `word` stands on its own.
+/// The positions at which `word` occurs as a complete word.
 pub(crate) fn occurrences<'a>(code: &'a str, word: &'a str) -> impl Iterator<Item = usize> + 'a {
     let bytes = code.as_bytes();
     code.match_indices(word).map(|(at, _)| at).filter(move |at| {

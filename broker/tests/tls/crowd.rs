@@ -19,14 +19,14 @@ fn start(name: &str) -> (Encrypted, Client) {
     (Encrypted::start(name, &settings), client.into())
 }
 
-/// It has said the first of its handshake.
+/// Opens a connection and sends the ClientHello.
 fn newcomer(broker: &Encrypted, client: &Client) -> Stream {
     let mut stream = Stream::new(session::begin(client), broker.socket());
-    stream.conn.write_tls(&mut stream.sock).expect("it is listened to");
+    stream.conn.write_tls(&mut stream.sock).expect("the connection is open");
     stream
 }
 
-/// One test for both, so that one crowd has descriptors at a time.
+/// One test for both cases, so that only one set of connections holds file descriptors at a time.
 #[test]
 fn ten_thousand_come_at_once_and_take_little_room_while_quiet() {
     quiet();
@@ -39,10 +39,10 @@ fn quiet() {
     let mut all = Vec::new();
     while all.len() < CLIENTS {
         let mut some: Vec<Stream> = (0..100).map(|_| newcomer(&broker, &client)).collect();
-        // Nearly the largest record that TLS has.
+        // Nearly the largest possible TLS record.
         some.iter_mut().for_each(|stream| say(stream, 16_000).expect("a handshake"));
         for mut stream in some {
-            hear(&mut stream).expect("an answer");
+            hear(&mut stream).expect("a response");
             all.push(stream.sock);
         }
     }
@@ -52,7 +52,7 @@ fn quiet() {
 }
 
 fn at_once() {
-    /// Well within what the broker gives a handshake. On a busy machine some need more, and come again.
+    /// Well within the broker's handshake timeout. On a busy host some handshakes take longer and may fail.
     const IN_TIME: Duration = Duration::from_secs(25);
     let (broker, client) = start("tls-crowd");
     let (healthy, began) = (Healthy::start(broker.address()), Instant::now());

@@ -1,4 +1,5 @@
-//! Metrics and health behind TLS and a login, and what strangers can make of that port.
+//! The HTTP port for metrics and health with TLS and authentication, and its abuse by unauthenticated
+//! clients.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -28,9 +29,9 @@ fn connect(address: &str) -> TcpStream {
 fn status(mut stream: impl Read + Write, path: &str, login: &str) -> String {
     let request =
         format!("GET {path} HTTP/1.1\r\nHost: a\r\nAuthorization: Basic {}\r\n\r\n", STANDARD.encode(login));
-    stream.write_all(request.as_bytes()).expect("it is listened to");
+    stream.write_all(request.as_bytes()).expect("the connection is open");
     let mut line = *b"HTTP/1.1 ...";
-    stream.read_exact(&mut line).expect("an answer");
+    stream.read_exact(&mut line).expect("a response");
     String::from_utf8_lossy(&line[9..]).into_owned()
 }
 

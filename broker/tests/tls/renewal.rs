@@ -1,4 +1,4 @@
-//! Keys that change: towards other nodes, and across a restart.
+//! Key and trust store rotation: on connections to other nodes, and across a restart.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -18,7 +18,7 @@ use crate::{Encrypted, PATIENCE, key};
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < PATIENCE, "in vain: {what}");
+        assert!(began.elapsed() < PATIENCE, "timed out waiting until {what}");
         thread::sleep(Duration::from_millis(50));
     }
 }
@@ -62,7 +62,7 @@ fn a_file_of_the_same_size_and_date_is_read_anew_and_no_connection_is_lost() {
     let alice = client(Some("alice.pem"));
     let mut open = broker.served(&alice).unwrap();
     put("stranger.pem");
-    until("alice stays out", || broker.served(&alice).is_none());
+    until("alice is rejected", || broker.served(&alice).is_none());
     ask(&mut open).unwrap();
 }
 
@@ -99,7 +99,7 @@ fn other_nodes_are_shown_a_renewed_certificate() {
         socket.set_read_timeout(Some(PATIENCE)).unwrap();
         Some(ServerConnection::new(side.clone()).unwrap().complete_io(&mut socket).is_ok())
     };
-    until("a stranger comes", || is_trusted() == Some(false));
+    until("the broker presents the untrusted certificate", || is_trusted() == Some(false));
     fs::copy(key("alice.pem"), &place).unwrap();
-    until("alice comes", || is_trusted() == Some(true));
+    until("the broker presents the renewed certificate", || is_trusted() == Some(true));
 }

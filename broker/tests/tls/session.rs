@@ -1,4 +1,4 @@
-//! TLS as a test speaks it, step by step.
+//! A TLS client that tests can drive step by step.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -28,9 +28,9 @@ pub(crate) fn roots() -> Arc<RootCertStore> {
     roots.into()
 }
 
-/// `shown`: the file of its own certificate.
+/// `certificate_file` is the file of the client's own certificate, if it has one.
 pub(crate) fn client(shown: Option<&str>) -> Client {
-    // As real clients begin.
+    // Offer X25519, which real clients try first.
     let provider =
         CryptoProvider { kx_groups: vec![aws_lc_rs::kx_group::X25519], ..aws_lc_rs::default_provider() };
     let builder = ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions();
@@ -51,7 +51,7 @@ pub(crate) fn ask(stream: &mut Stream) -> io::Result<()> {
     say(stream, 0).and_then(|()| hear(stream))
 }
 
-/// ApiVersions 0, with a client's id of some length.
+/// Sends ApiVersions 0 with a client id of `id_bytes` bytes.
 pub(crate) fn say(stream: &mut Stream, id_bytes: u16) -> io::Result<()> {
     let (length, id) = (10 + u32::from(id_bytes), vec![b'x'; id_bytes.into()]);
     let head = [0, 18, 0, 0, 0, 0, 0, 7];

@@ -1,4 +1,4 @@
-//! Key stores and trust stores as an operator meets them: in `config check`, at the start, and in the log.
+//! Key stores and trust stores from an operator's view: in `config check`, at startup and in the log.
 
 use std::fs;
 use std::path::PathBuf;
@@ -105,7 +105,7 @@ fn client_that_offers_only_p384_is_served() {
     let builder =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let mut client = builder.with_root_certificates(session::roots()).with_no_client_auth();
-    // The ClientHello takes several records.
+    // The ClientHello spans several records.
     client.max_fragment_size = Some(64);
     let stream = broker.served(&client.into()).unwrap();
     assert_eq!(stream.conn.negotiated_key_exchange_group().unwrap().name(), NamedGroup::secp384r1);

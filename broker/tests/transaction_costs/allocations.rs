@@ -1,4 +1,4 @@
-//! How often a broker in this process allocates for a produce request, on all of its threads.
+//! Counts the allocations of an in-process broker for a produce request, on all of its threads.
 
 use std::net::{SocketAddr, TcpListener};
 use std::ops::Range;
@@ -19,7 +19,8 @@ use crate::{PATIENCE, TOPIC, TURN};
 
 const PARTITIONS: usize = 16;
 const REQUESTS: usize = 100;
-/// Consecutive requests; few enough to fit between two rounds of periodic work on a slow machine.
+/// The length of a run of consecutive requests: short enough to fit between two rounds of periodic work on a
+/// slow host.
 const RUN: usize = 10;
 
 #[test]
@@ -31,7 +32,7 @@ fn a_produce_request_allocates_eight_times_plus_once_per_partition() {
     let folder = Folder::new("allocations");
     let (broker, wire) = start(&folder);
     let mut producer = Producer::new(wire);
-    // Neighbouring partitions are on different cores, and the connection stays on its listener's core.
+    // Adjacent partitions are on different cores, and the connection stays on its listener's core.
     let cases =
         [(0..1, 100, 1), (1..2, 100, -1), (0..2, 100, 1), (0..2, 10_000, -1), (0..PARTITIONS, 1000, -1)];
     // Until its commit log has been created in the background, a core fsyncs each log by itself.
@@ -79,7 +80,7 @@ fn free_address() -> SocketAddr {
     TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port")
 }
 
-/// Idempotent, with one request in flight.
+/// An idempotent producer with one request in flight.
 struct Producer {
     wire: Wire,
     header: BatchHeader,
@@ -96,8 +97,9 @@ impl Producer {
         Self { wire, header, sequences: [0; PARTITIONS] }
     }
 
-    /// The median of some requests, since periodic work goes by the clock. That alone would hide what only
-    /// every few requests allocate, so the mean of the cheapest run of requests counts if it is higher.
+    /// Returns the median allocations per request, which excludes timer-driven periodic work. The median
+    /// would hide allocations made only every few requests, so the mean of the cheapest run counts if it is
+    /// higher.
     fn allocations(
         &mut self,
         partitions: Range<usize>,

@@ -1,4 +1,5 @@
-//! Any bytes as batches of a log, and as what a producer sent: views, checksums, stamps, and batches that are written anew.
+//! Fuzzes record batches, both as read from a log and as sent by a producer: parsing, checksums, stamping and
+//! rewriting.
 
 #![no_main]
 
@@ -24,19 +25,19 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         let Ok(view) = view else { break };
         let mut copy = view.bytes().to_vec();
         let resealed = stamp(&mut copy, 1 << 40, 3, Some(7));
-        let stamped = BatchView::parse(&copy).expect("a stamped batch is a batch");
+        let stamped = BatchView::parse(&copy).expect("a stamped batch parses");
         assert_eq!(stamped.verify_crc().is_ok(), resealed || view.verify_crc().is_ok());
     }
     let Ok(view) = only_batch(bytes, 9) else { return };
     let mut sent = view.bytes().to_vec();
-    // No search finds a checksum.
+    // Fix the checksum, which the fuzzer would never guess.
     let crc = batch::crc(&sent);
     sent[17..21].copy_from_slice(&crc.to_be_bytes());
     let view = BatchView::parse(&sent).expect("only the checksum changed");
     let mut decompressor = Decompressor::new();
     let Ok(accepted) = accept(view, &RULES, 0, &mut decompressor) else { return };
-    let accepted = BatchView::parse(&accepted).expect("what is accepted is a batch");
-    accepted.verify_crc().expect("and has its checksum");
-    let records = accepted.records(&mut decompressor, CAP_BYTES).expect("and unpacks");
-    assert!(records.zip(0..).all(|(record, index)| record.expect("and reads").offset_delta == index));
+    let accepted = BatchView::parse(&accepted).expect("an accepted batch parses");
+    accepted.verify_crc().expect("an accepted batch has a valid checksum");
+    let records = accepted.records(&mut decompressor, CAP_BYTES).expect("an accepted batch decompresses");
+    assert!(records.zip(0..).all(|(record, index)| record.expect("an accepted batch's records parse").offset_delta == index));
 });

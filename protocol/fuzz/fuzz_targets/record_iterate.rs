@@ -1,4 +1,5 @@
-//! Any bytes as the records of a batch, by any codec. The first byte picks the codec, the second the count.
+//! Fuzzes the records of a batch, with every codec. The first byte selects the codec, the second the record
+//! count.
 
 #![no_main]
 

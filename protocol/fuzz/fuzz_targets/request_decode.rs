@@ -1,4 +1,4 @@
-//! Any bytes as a request: header, then the message in the version that the header names.
+//! Fuzzes request decoding: the header, then the message in the version that the header specifies.
 
 #![no_main]
 

@@ -1,6 +1,7 @@
-//! Development tool: message schemas in, Rust out. The output is checked in, and a test of `protocol` proves it current.
+//! Development tool that generates Rust from message schemas. The output is checked in, and a test in
+//! `protocol` checks that it is up to date.
 //!
-//! `schema` reads the text form of Kafka's message definitions, `rust` prints one file per message.
+//! `schema` parses the text form of Kafka's message definitions; `rust` emits one file per message.
 
 mod rust;
 mod schema;
@@ -11,14 +12,14 @@ use std::path::Path;
 
 pub use rust::snake_case;
 
-/// The list of generated modules.
+/// The file that lists the generated modules.
 const LIST: &str = "src/messages.rs";
-/// One generated file per message.
+/// The directory with one generated file per message.
 const FOLDER: &str = "src/messages";
-/// The same list for tests that go through every message.
+/// The same list, for tests that iterate over every message.
 const TEST_TABLE: &str = "tests/every_message/table.rs";
 
-/// All generated files by their path inside the `protocol` crate, from the schemas in its `schemas` folder.
+/// Generates all files from the `schemas` directory, keyed by their path inside the `protocol` crate.
 pub fn generate_from(protocol: &Path) -> Result<BTreeMap<String, String>, String> {
     let mut messages = Vec::new();
     for name in files_in(&protocol.join("schemas"))? {
@@ -26,7 +27,7 @@ pub fn generate_from(protocol: &Path) -> Result<BTreeMap<String, String>, String
         let text = fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))?;
         messages.extend(schema::parse(&name, &text)?);
     }
-    // Of the APIs that Kafka 4 removed, only the names are left.
+    // APIs that Kafka 4 removed have a name but no versions.
     messages.retain(|message| !message.versions.is_empty());
     messages.sort_by(|a, b| a.name.cmp(&b.name));
     if let Some(pair) = messages.windows(2).find(|pair| pair[0].name == pair[1].name) {
@@ -41,7 +42,7 @@ pub fn generate_from(protocol: &Path) -> Result<BTreeMap<String, String>, String
     Ok(files)
 }
 
-/// The generated files that are there now.
+/// Reads the generated files that are currently on disk.
 pub fn checked_in(protocol: &Path) -> Result<BTreeMap<String, String>, String> {
     let mut names = vec![LIST.to_owned(), TEST_TABLE.to_owned()];
     names.retain(|name| protocol.join(name).exists());

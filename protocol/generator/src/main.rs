@@ -1,4 +1,5 @@
-//! Writes the message types of the `protocol` crate from its schemas. Run as `cargo generate` in the workspace.
+//! Writes the message types of the `protocol` crate from its schemas. Run as `cargo generate` in the
+//! workspace.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,8 +21,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Makes the generated folder hold these files and no others. Files that are current keep their time stamp.
-#[expect(clippy::disallowed_methods, reason = "a development tool, far from any reactor")]
+/// Makes the generated directory contain exactly these files. Unchanged files keep their modification time.
+#[expect(clippy::disallowed_methods, reason = "a development tool that does not run on a reactor")]
 fn replace(protocol: &Path, files: &BTreeMap<String, String>) -> Result<usize, String> {
     let mut changed = 0;
     for stale in protocol_generator::checked_in(protocol)?.keys().filter(|name| !files.contains_key(*name)) {
@@ -33,7 +34,7 @@ fn replace(protocol: &Path, files: &BTreeMap<String, String>) -> Result<usize, S
         if fs::read_to_string(&path).is_ok_and(|current| current == *text) {
             continue;
         }
-        fs::create_dir_all(path.parent().expect("a file lies in a folder"))
+        fs::create_dir_all(path.parent().expect("a file has a parent directory"))
             .map_err(|e| format!("{name}: {e}"))?;
         fs::write(&path, text).map_err(|e| format!("{name}: {e}"))?;
         changed += 1;

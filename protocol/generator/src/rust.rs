@@ -1,4 +1,4 @@
-//! Prints Rust: the file of a message, the list of files, and the list that tests go through.
+//! Emits Rust: each message's file, the module list, and the message table for tests.
 
 mod decode;
 mod encode;
@@ -116,7 +116,8 @@ fn field_name(field: &Field) -> String {
     }
 }
 
-/// The test that a version is in `range`, known to be in `within`; `None` if it always is.
+/// Returns the expression that tests whether `version` is in `range`, given that it is in `within`; `None` if
+/// it always is.
 fn condition(range: Versions, within: Versions) -> Option<String> {
     let range = range.and(within);
     match (range.first > within.first, range.last < within.last) {
@@ -128,7 +129,7 @@ fn condition(range: Versions, within: Versions) -> Option<String> {
     }
 }
 
-/// The test that a version is not in `range`, known to be in `within`; `None` if it always is.
+/// The negation of `condition`; `None` if `version` is always in `range`.
 fn condition_not(range: Versions, within: Versions) -> Option<String> {
     let is_in = condition(range, within)?;
     Some(match is_in.strip_prefix("version ").and_then(|test| test.split_once(' ')) {
@@ -139,7 +140,7 @@ fn condition_not(range: Versions, within: Versions) -> Option<String> {
     })
 }
 
-/// How code in the versions of `within` says whether the version is flexible.
+/// Returns the expression for whether the version is flexible, in code that handles the versions `within`.
 fn flexible_in(message: &Message, field: Option<&Field>, within: Versions) -> &'static str {
     let flexible = field.and_then(|field| field.flexible).unwrap_or(message.flexible);
     match condition(flexible, within) {
@@ -149,7 +150,7 @@ fn flexible_in(message: &Message, field: Option<&Field>, within: Versions) -> &'
     }
 }
 
-/// Whether code reads its parameter `version`, which is neither a field nor the end of a longer name.
+/// Whether `code` uses the parameter `version`, as opposed to a field or the suffix of a longer name.
 fn uses_version(code: &str) -> bool {
     code.match_indices("version").any(|(at, _)| code[..at].ends_with([' ', '(', '&']))
 }
@@ -162,10 +163,10 @@ fn range_in_words(versions: Versions) -> String {
 }
 
 fn line(out: &mut String, depth: usize, text: &str) {
-    writeln!(out, "{:1$}{text}", "", depth * 4).expect("a String takes everything");
+    writeln!(out, "{:1$}{text}", "", depth * 4).expect("writing to a String cannot fail");
 }
 
-/// Fewest bytes a struct takes on the wire in any of the versions it is used in.
+/// The minimum encoded size of a struct, over all versions that use it.
 fn bytes_min(message: &Message, s: &Struct) -> usize {
     let Versions { first, last } = s.versions;
     (first..=last).map(|version| struct_bytes(message, s, version)).min().unwrap_or(0)
@@ -212,7 +213,7 @@ fn fixed_bytes(base: &Base) -> usize {
     }
 }
 
-/// Fewest bytes an element of an array takes.
+/// The minimum encoded size of an array element.
 fn element_bytes_min(message: &Message, base: &Base, flexible: &str) -> usize {
     match base {
         Base::Struct(name) => bytes_min(message, message.find(name)).max(1),

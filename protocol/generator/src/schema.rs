@@ -1,4 +1,5 @@
-//! Kafka's message definitions, from their text form. Blocks are separated by a blank line, two spaces are one level:
+//! Parses the text form of Kafka's message definitions. Blank lines separate messages, and each nesting level
+//! is indented by two spaces:
 //!
 //! ```text
 //! message NAME type=T [key=N] versions=V flexible=V [listeners=a,b] [latestVersionUnstable] [deprecated=V]
@@ -8,15 +9,15 @@
 //!     FIELD ...
 //! ```
 //!
-//! `[]T` is an array. A version range is `3-13`, `9+`, `0` or `none`; `9+` ends at the message's newest version. A default
-//! holding white space or quotes, or the empty one, is a JSON string.
+//! `[]T` is an array. A version range is `3-13`, `9+`, `0` or `none`; `9+` ends at the message's newest
+//! version. A default that is empty or contains white space or quotes is written as a JSON string.
 //!
-//! `default=null` stands for the word "null" in Kafka's definition. Where that has JSON's null instead, Kafka takes it for no
-//! default at all: the field starts empty, and being null is something that has to be said on the wire.
+//! `default=null` corresponds to the string "null" in Kafka's definition. Kafka treats a JSON null there as
+//! no default at all: the field starts out empty, and null must be encoded explicitly.
 
 use std::collections::BTreeMap;
 
-/// Versions from the first to the last, both included; empty if the last is before the first.
+/// An inclusive range of versions; empty if `last` is less than `first`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Versions {
     pub(crate) first: i16,
@@ -35,7 +36,7 @@ impl Versions {
         if both.is_empty() { Self::NONE } else { both }
     }
 
-    /// The shortest range that holds both.
+    /// The smallest range that contains both ranges.
     fn hull(self, other: Self) -> Self {
         match (self.is_empty(), other.is_empty()) {
             (true, _) => other,
@@ -68,7 +69,7 @@ pub(crate) enum Base {
     Number(&'static str),
     Uuid,
     String,
-    /// Also record batches: bytes that others take apart.
+    /// Also used for record batches, which are parsed elsewhere.
     Bytes,
     Struct(String),
 }
@@ -81,7 +82,7 @@ pub(crate) struct Field {
     pub(crate) versions: Versions,
     pub(crate) nullable: Versions,
     pub(crate) tag: Option<u32>,
-    /// The field's own idea of which versions are flexible, where it differs from the message's.
+    /// The field's own flexible versions, if they override the message's.
     pub(crate) flexible: Option<Versions>,
     pub(crate) default: Option<String>,
     pub(crate) ignorable: bool,
@@ -91,7 +92,7 @@ pub(crate) struct Field {
 pub(crate) struct Struct {
     pub(crate) name: String,
     pub(crate) fields: Vec<Field>,
-    /// The versions in which any field reaches this struct.
+    /// The versions in which any field refers to this struct.
     pub(crate) versions: Versions,
 }
 
@@ -102,7 +103,7 @@ pub(crate) struct Message {
     pub(crate) key: Option<i16>,
     pub(crate) versions: Versions,
     pub(crate) flexible: Versions,
-    /// The message itself first.
+    /// All structs of the message, starting with the message itself.
     pub(crate) structs: Vec<Struct>,
 }
 
@@ -124,14 +125,14 @@ fn message(file: &str, block: &str) -> Result<Message, String> {
     let mut lines = block.trim_end().lines();
     let words: Vec<&str> = lines.next().unwrap_or_default().split_whitespace().collect();
     let ["message", name, attributes @ ..] = words.as_slice() else {
-        return Err("no message line".to_owned());
+        return Err("the block does not start with a `message` line".to_owned());
     };
     let attributes = attributes_of(attributes);
     let versions = |key: &str| Versions::parse(attributes.get(key).ok_or(format!("{name} has no {key}"))?);
     let mut message = Message {
         name: (*name).to_owned(),
         file: file.to_owned(),
-        key: attributes.get("key").map(|key| key.parse()).transpose().map_err(|_| "bad key")?,
+        key: attributes.get("key").map(|key| key.parse()).transpose().map_err(|_| "invalid API key")?,
         versions: versions("versions")?,
         flexible: versions("flexible")?,
         structs: vec![Struct { name: (*name).to_owned(), fields: Vec::new(), versions: Versions::NONE }],
@@ -151,7 +152,7 @@ fn message(file: &str, block: &str) -> Result<Message, String> {
 }
 
 fn read_fields<'a>(message: &mut Message, lines: impl Iterator<Item = &'a str>) -> Result<(), String> {
-    // The struct that fields of each depth go to.
+    // The struct that receives the fields at each nesting depth.
     let mut open: Vec<usize> = vec![0];
     for line in lines {
         let depth = (line.len() - line.trim_start().len()) / 2;
@@ -166,7 +167,7 @@ fn read_fields<'a>(message: &mut Message, lines: impl Iterator<Item = &'a str>) 
         }
         let field = field(line)?;
         if let Base::Struct(name) = &field.base {
-            // Fields may follow on deeper lines; if none do, the struct is defined elsewhere.
+            // The struct's fields may be on the next, deeper lines; otherwise it is defined elsewhere.
             let existing = message.structs.iter().position(|s| s.name == *name);
             let at = existing.map_or_else(|| define(message, name), Ok)?;
             open.push(at);
@@ -195,9 +196,9 @@ fn define(message: &mut Message, name: &str) -> Result<usize, String> {
     }
 }
 
-/// Finds the versions in which each struct is in use, from those of the fields that lead there.
+/// Computes the versions in which each struct is used, from the versions of the fields that refer to it.
 fn reach(message: &mut Message, at: usize, depth: usize) -> Result<(), String> {
-    // Decoding recurses as deep as the schema does, so the schema must end.
+    // Decoding recurses as deeply as the schema nests, so the nesting must be bounded.
     if depth > 16 {
         return Err(format!("struct {} contains itself", message.structs[at].name));
     }
@@ -208,7 +209,7 @@ fn reach(message: &mut Message, at: usize, depth: usize) -> Result<(), String> {
     });
     for (name, versions) in inner.collect::<Vec<_>>() {
         let found = message.structs.iter().position(|s| s.name == name);
-        let found = found.ok_or(format!("no struct {name}"))?;
+        let found = found.ok_or(format!("unknown struct {name}"))?;
         message.structs[found].versions = message.structs[found].versions.hull(versions);
         reach(message, found, depth + 1)?;
     }
@@ -254,7 +255,7 @@ fn base(name: &str) -> Result<Base, String> {
         "string" => Base::String,
         "bytes" | "records" => Base::Bytes,
         name if name.starts_with(char::is_uppercase) => Base::Struct(name.to_owned()),
-        name => return Err(format!("no type {name}")),
+        name => return Err(format!("unknown type {name}")),
     })
 }
 
@@ -266,6 +267,6 @@ fn unquoted(text: &str) -> Result<String, String> {
     match text.strip_prefix('"').map(|rest| rest.strip_suffix('"')) {
         None => Ok(text.to_owned()),
         Some(Some(inner)) if !inner.contains(['\\', '"']) => Ok(inner.to_owned()),
-        Some(_) => Err(format!("a default that needs a JSON parser: {text}")),
+        Some(_) => Err(format!("escapes in a default are not supported: {text}")),
     }
 }

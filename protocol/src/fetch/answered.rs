@@ -1,4 +1,4 @@
-//! A Fetch response where it lies: what a follower or a consumer gets, with the records left in the frame.
+//! A zero-copy view of a Fetch response, for followers and consumers. The records stay in the frame.
 
 use std::ops::Range;
 
@@ -15,24 +15,25 @@ use crate::messages::fetch_response::NodeEndpoint;
 use crate::primitives::{DecodeError, Reader};
 use crate::topic_key::TopicKey;
 
-/// Smallest encodings of any version. They bound the counts before anything is walked.
+/// Minimum encoded sizes over all versions, used to bound array lengths before iterating.
 const TOPIC_BYTES_MIN: usize = 3;
 const PARTITION_BYTES_MIN: usize = 30;
 const ABORTED_BYTES_MIN: usize = 16;
 const NODE_BYTES_MIN: usize = 11;
 
-const CHECKED: &str = "the response was checked as a whole when the view was made";
+const CHECKED: &str = "the response was validated in parse";
 
-/// The body of a response, checked from end to end. Walking it cannot fail. What a version lacks has Kafka's default.
+/// A fully validated response body, so iterating cannot fail. Fields that the version lacks have Kafka's
+/// default.
 #[derive(Clone, Debug)]
 pub struct FetchResponseView<'a> {
     pub throttle_time_ms: i32,
     pub error_code: ErrorCode,
     pub session_id: i32,
     pub partition_count: usize,
-    /// Of all partitions together.
+    /// Total size of the records of all partitions.
     pub records_bytes: usize,
-    /// Of the leaders that are elsewhere.
+    /// Endpoints of the current leaders of partitions that the responding broker does not lead.
     pub node_endpoints: Vec<NodeEndpoint>,
     topics: FetchedTopics<'a>,
 }
@@ -157,12 +158,12 @@ pub struct FetchedPartition<'a> {
     pub high_watermark: i64,
     pub last_stable_offset: i64,
     pub log_start_offset: i64,
-    /// `None` is null: committed records only were not asked for.
+    /// `None` (null) unless the fetch was `read_committed`.
     pub aborted_transactions: Option<AbortedTransactions<'a>>,
     pub preferred_read_replica: i32,
-    /// Batches; the last one may be cut short.
+    /// Record batches; the last one may be truncated.
     pub records: Option<&'a [u8]>,
-    /// Where the records lie in the body.
+    /// The byte range of the records within the body.
     pub records_at: Range<usize>,
     pub diverging_epoch: Option<EpochEndOffset>,
     pub current_leader: Option<CurrentLeader>,
@@ -170,7 +171,8 @@ pub struct FetchedPartition<'a> {
 }
 
 impl FetchedPartition<'_> {
-    /// The records without a copy, out of the body that the view was made of.
+    /// Returns the records as a zero-copy slice of `body`, which must be the buffer that the view was parsed
+    /// from.
     pub fn slice_of(&self, body: &Bytes) -> Option<Bytes> {
         self.records.map(|_| body.slice(self.records_at.clone()))
     }

@@ -1,4 +1,4 @@
-//! A Fetch request where it lies.
+//! A zero-copy view of a Fetch request.
 
 use super::{
     DIRECTORY_IDS_FROM, FLEXIBLE_FROM, HIGH_WATERMARK_FROM, LEADER_EPOCH_FROM, LOG_START_OFFSET_FROM,
@@ -8,22 +8,23 @@ use crate::ids::Uuid;
 use crate::primitives::{DecodeError, Reader};
 use crate::topic_key::TopicKey;
 
-/// Smallest encodings of any version. They bound the counts before anything is walked.
+/// Minimum encoded sizes over all versions, used to bound array lengths before iterating.
 const TOPIC_BYTES_MIN: usize = 3;
 const PARTITION_BYTES_MIN: usize = 16;
 
-/// Topics and partitions of one request. Each costs its reader far more than the few bytes it may take here; a broker
-/// with so many partitions in all is rare.
+/// Maximum number of topics plus partitions in one request. Each costs the broker far more than its few bytes
+/// on the wire, and few brokers have this many partitions in total.
 const ENTRIES_MAX: usize = 500_000;
 
-const CHECKED: &str = "the request was checked as a whole when the view was made";
+const CHECKED: &str = "the request was validated in parse";
 
-/// The body of a request, checked from end to end. Walking it cannot fail. What a version lacks has Kafka's default.
+/// A fully validated request body, so iterating cannot fail. Fields that the version lacks have Kafka's
+/// default.
 #[derive(Clone, Debug)]
 pub struct FetchRequestView<'a> {
-    /// UTF-8 only by contract.
+    /// Expected to be UTF-8, but not validated.
     pub cluster_id: Option<&'a [u8]>,
-    /// -1 is a consumer.
+    /// -1 for a consumer.
     pub replica_id: i32,
     pub replica_epoch: i64,
     pub max_wait_ms: i32,
@@ -32,9 +33,9 @@ pub struct FetchRequestView<'a> {
     pub isolation_level: i8,
     pub session_id: i32,
     pub session_epoch: i32,
-    /// UTF-8 only by contract; empty if the client has none.
+    /// Expected to be UTF-8, but not validated. Empty if the client has no rack.
     pub rack_id: &'a [u8],
-    /// Over all topics, as listed: a partition listed twice counts twice.
+    /// The number of partitions in all topics; a partition listed twice counts twice.
     pub partition_count: usize,
     pub forgotten_partition_count: usize,
     topics: FetchTopics<'a>,
@@ -42,7 +43,7 @@ pub struct FetchRequestView<'a> {
 }
 
 impl<'a> FetchRequestView<'a> {
-    /// Kafka: bytes after the body are no error.
+    /// Kafka: trailing bytes after the body are ignored.
     pub fn parse(body: &'a [u8], version: i16) -> Result<Self, DecodeError> {
         if !VERSIONS.contains(&version) {
             return Err(DecodeError::Version);
@@ -125,7 +126,7 @@ impl<'a> FetchRequestView<'a> {
         self.topics.clone()
     }
 
-    /// What an incremental fetch takes out of its session.
+    /// The partitions that an incremental fetch removes from its session.
     pub fn forgotten_topics(&self) -> ForgottenTopics<'a> {
         self.forgotten.clone()
     }
@@ -190,16 +191,16 @@ impl ExactSizeIterator for FetchPartitions<'_> {}
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPartition {
     pub index: i32,
-    /// -1: not known, and not to be checked.
+    /// -1 if unknown, which skips the epoch check.
     pub current_leader_epoch: i32,
     pub fetch_offset: i64,
-    /// -1: the fetcher has nothing, or does not compare histories.
+    /// -1 if the fetcher has no records or does not use divergence detection.
     pub last_fetched_epoch: i32,
-    /// Where a follower's log begins; -1 for consumers.
+    /// The follower's log start offset; -1 for consumers.
     pub log_start_offset: i64,
     pub max_bytes: i32,
     pub replica_directory_id: Uuid,
-    /// What a follower knows of the high watermark; `i64::MAX` for those that do not tell.
+    /// The high watermark known to the follower; `i64::MAX` if the fetcher does not report it.
     pub high_watermark: i64,
 }
 
@@ -252,7 +253,7 @@ impl Iterator for ForgottenPartitions<'_> {
 
 impl ExactSizeIterator for ForgottenPartitions<'_> {}
 
-/// What the version says about the layout.
+/// The request version, which determines the field layout.
 #[derive(Clone, Copy, Debug)]
 struct Shape(i16);
 
@@ -317,11 +318,12 @@ impl Shape {
     }
 }
 
-/// The fields before the tags, in the versions of today: all there or not, in one look. A wide fetch has a thousand of them.
+/// Reads a partition's untagged fields in the flexible versions, with a single bounds check, since a fetch
+/// may list a thousand partitions.
 #[inline]
 fn read_fixed(r: &mut Reader<'_>) -> Result<FetchPartition, DecodeError> {
     const BYTES: usize = 32;
-    let bytes: &[u8; BYTES] = r.take(BYTES)?.try_into().expect("as many as were taken");
+    let bytes: &[u8; BYTES] = r.take(BYTES)?.try_into().expect("take returns exactly BYTES bytes");
     let i32_at = |at: usize| i32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
     let i64_at = |at: usize| i64::from(i32_at(at)) << 32 | i64::from(i32_at(at + 4) as u32);
     Ok(FetchPartition {

@@ -1,4 +1,4 @@
-//! A Fetch response as a list of slices, written as its parts become known.
+//! Writes a Fetch response incrementally, as a list of slices.
 
 use bytes::Bytes;
 
@@ -13,7 +13,7 @@ use crate::leader_hint::{CurrentLeader, NodeEndpoint, write_node_endpoints};
 use crate::primitives::{EncodeError, Writer};
 use crate::topic_key::TopicKey;
 
-/// All of one partition's answer but the records. What a version has no place for is left out.
+/// One partition's part of the response, without the records. Fields that the version lacks are omitted.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchAnswer<'a> {
     pub index: i32,
@@ -21,7 +21,7 @@ pub struct FetchAnswer<'a> {
     pub high_watermark: i64,
     pub last_stable_offset: i64,
     pub log_start_offset: i64,
-    /// `None` is null: the reader did not ask for committed records only.
+    /// `None` (null) unless the fetch was `read_committed`.
     pub aborted_transactions: Option<&'a [AbortedTransaction]>,
     pub preferred_read_replica: i32,
     pub diverging_epoch: Option<EpochEndOffset>,
@@ -35,14 +35,14 @@ pub struct AbortedTransaction {
     pub first_offset: i64,
 }
 
-/// Where a follower's history and ours part.
+/// The epoch and offset at which a follower's log diverges from the leader's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEndOffset {
     pub epoch: i32,
     pub end_offset: i64,
 }
 
-/// What to fetch instead of a log whose beginning is gone.
+/// The snapshot to fetch when the start of the log has been deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotId {
     pub end_offset: i64,
@@ -50,7 +50,7 @@ pub struct SnapshotId {
 }
 
 impl FetchAnswer<'_> {
-    /// With Kafka's "unknown" in every other field.
+    /// An error response, with all other fields set to Kafka's value for "unknown".
     pub fn error(index: i32, error_code: ErrorCode) -> Self {
         Self {
             index,
@@ -67,19 +67,20 @@ impl FetchAnswer<'_> {
     }
 }
 
-/// Writes one response frame after the other; one per core is enough. Topics and partitions come in the order of the calls, as many
-/// as were announced. A response costs two allocations, however many partitions it has.
+/// A reusable writer of response frames; one per core is enough. Topics and partitions are written in call
+/// order and must match the declared counts. A response costs two allocations, regardless of its number of
+/// partitions.
 #[derive(Debug, Default)]
 pub struct FetchResponseWriter {
     w: Writer,
-    /// Records, and the place in `w` where they belong.
+    /// Record slices, each with the position in `w` at which it belongs.
     records: Vec<(usize, Bytes)>,
     records_bytes: usize,
     version: i16,
     frame: Option<FrameStart>,
     topics_left: usize,
     partitions_left: usize,
-    /// What the last response took beside its records: the next one will be like it.
+    /// The size of the previous response without its records, used as the initial capacity of the next.
     bytes_expected: usize,
 }
 
@@ -88,7 +89,7 @@ impl FetchResponseWriter {
         Self::default()
     }
 
-    /// Begins a frame, and forgets one that was begun and not finished.
+    /// Starts a frame, discarding any unfinished one.
     pub fn begin(
         &mut self,
         version: i16,
@@ -120,7 +121,7 @@ impl FetchResponseWriter {
     }
 
     pub fn topic(&mut self, key: TopicKey<'_>, partition_count: usize) -> Result<(), EncodeError> {
-        assert!(self.topics_left > 0 && self.partitions_left == 0, "topics and partitions come as announced");
+        assert!(self.topics_left > 0 && self.partitions_left == 0, "topics and partitions must match the declared counts");
         let flexible = self.is_flexible();
         key.write(&mut self.w, self.version >= TOPIC_IDS_FROM, flexible);
         self.w.array_len(Some(partition_count), flexible)?;
@@ -130,13 +131,13 @@ impl FetchResponseWriter {
         Ok(())
     }
 
-    /// Adds a partition whose records are the given slices, one after the other.
+    /// Adds a partition whose records are the concatenation of the given slices.
     pub fn partition(
         &mut self,
         answer: &FetchAnswer<'_>,
         records: impl IntoIterator<Item = Bytes>,
     ) -> Result<(), EncodeError> {
-        assert!(self.partitions_left > 0, "partitions come as announced");
+        assert!(self.partitions_left > 0, "partitions must match the declared count");
         self.fixed_fields(answer)?;
         let first = self.records.len();
         self.records.extend(records.into_iter().filter(|part| !part.is_empty()).map(|part| (0, part)));
@@ -156,7 +157,7 @@ impl FetchResponseWriter {
     fn fixed_fields(&mut self, answer: &FetchAnswer<'_>) -> Result<(), EncodeError> {
         let (version, flexible) = (self.version, self.is_flexible());
         let w = &mut self.w;
-        // In one piece: an answer may have a thousand partitions.
+        // Write the fixed fields with one call, since a response may have a thousand partitions.
         let mut fixed = [0; 30];
         fixed[..4].copy_from_slice(&answer.index.to_be_bytes());
         fixed[4..6].copy_from_slice(&answer.error_code.0.to_be_bytes());
@@ -205,12 +206,12 @@ impl FetchResponseWriter {
         Ok(())
     }
 
-    /// Records in the frame so far.
+    /// The size of the records added to the frame so far.
     pub fn records_bytes(&self) -> usize {
         self.records_bytes
     }
 
-    /// Ends the frame and appends its slices, length prefix first, to `out`.
+    /// Finishes the frame and appends its slices to `out`, starting with the length prefix.
     pub fn finish(
         &mut self,
         node_endpoints: &[NodeEndpoint<'_>],
@@ -218,9 +219,9 @@ impl FetchResponseWriter {
     ) -> Result<(), EncodeError> {
         assert!(
             self.topics_left == 0 && self.partitions_left == 0,
-            "topics and partitions come as announced"
+            "topics and partitions must match the declared counts"
         );
-        let frame = self.frame.take().expect("a frame was begun");
+        let frame = self.frame.take().expect("begin must be called before finish");
         if self.version >= NODE_ENDPOINTS_FROM {
             write_node_endpoints(&mut self.w, node_endpoints)?;
         } else if self.is_flexible() {

@@ -1,7 +1,8 @@
-//! Takes a message apart, from bytes nobody vouches for.
+//! Decodes primitives from untrusted bytes.
 //!
-//! Two rules keep a hostile message from costing more than it weighs: a length is compared with the bytes left before anything
-//! is allocated, and all that is allocated is taken from a budget in proportion to the message.
+//! Two rules keep the cost of a hostile message proportional to its size: every length is checked against the
+//! remaining bytes before allocating, and every allocation is charged to a budget that depends on the message
+//! size.
 
 use bytes::Bytes;
 
@@ -10,10 +11,10 @@ use crate::ids::Uuid;
 
 type Result<T> = std::result::Result<T, DecodeError>;
 
-/// What any message may allocate, however short it is.
+/// The allocation budget of every message, however short.
 const BUDGET_BASE_BYTES: usize = 64 * 1024;
-/// What each byte of a message may allocate on top. The in-memory form of small wire elements is large: an empty
-/// compact string is one byte there and 24 here.
+/// Additional budget per byte of the message. Small wire elements are large in memory: an empty compact
+/// string is 1 byte on the wire and 24 in memory.
 const BUDGET_PER_BYTE: usize = 16;
 
 #[derive(Clone, Debug)]
@@ -30,7 +31,7 @@ impl<'a> Reader<'a> {
         )
     }
 
-    /// A reader whose values may allocate at most `budget` bytes together.
+    /// Creates a reader whose decoded values may allocate at most `budget` bytes in total.
     pub fn with_budget(bytes: &'a [u8], budget: usize) -> Self {
         Self { rest: bytes, budget }
     }
@@ -48,7 +49,7 @@ impl<'a> Reader<'a> {
         self.budget
     }
 
-    /// Takes `bytes` from the budget. Called before they are allocated.
+    /// Deducts `bytes` from the budget. Call this before allocating them.
     pub fn charge(&mut self, bytes: usize) -> Result<()> {
         self.budget = self.budget.checked_sub(bytes).ok_or(DecodeError::TooHeavy)?;
         Ok(())
@@ -118,8 +119,8 @@ impl<'a> Reader<'a> {
         self.fixed().map(Uuid)
     }
 
-    /// Seven bits a byte, lowest first, five bytes at most.
-    /// Kafka: bits of the fifth byte that do not fit are dropped without a word.
+    /// Reads seven bits per byte, least significant first, from at most five bytes.
+    /// Kafka: overflowing bits of the fifth byte are silently dropped.
     #[inline]
     pub fn unsigned_varint(&mut self) -> Result<u32> {
         let mut value = 0;
@@ -133,7 +134,7 @@ impl<'a> Reader<'a> {
         Err(DecodeError::Varint)
     }
 
-    /// Zigzag: small numbers of either sign are short.
+    /// Reads a zigzag varint, in which small numbers of either sign are short.
     #[inline]
     pub fn varint(&mut self) -> Result<i32> {
         let value = self.unsigned_varint()?;
@@ -159,8 +160,8 @@ impl<'a> Reader<'a> {
         Ok((value >> 1) as i64 ^ -((value & 1) as i64))
     }
 
-    /// A compact length.
-    /// Kafka: the subtraction is done in 32 bits with a sign, and every negative length means null.
+    /// Reads a compact length.
+    /// Kafka: the subtraction is signed 32-bit arithmetic, and any negative length means null.
     #[inline]
     fn compact_len(&mut self) -> Result<Option<usize>> {
         let len = (self.unsigned_varint()? as i32).wrapping_sub(1);
@@ -173,7 +174,7 @@ impl<'a> Reader<'a> {
         if flexible { self.compact_len() } else { Ok(usize::try_from(self.i32()?).ok()) }
     }
 
-    /// The bytes of a string where they lie. They need not be UTF-8.
+    /// Reads a string's bytes without copying or UTF-8 validation.
     #[inline]
     pub fn string_bytes(&mut self, flexible: bool) -> Result<Option<&'a [u8]>> {
         let len = if flexible { self.compact_len()? } else { usize::try_from(self.i16()?).ok() };
@@ -184,7 +185,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Kafka: what is not UTF-8 reads as U+FFFD.
+    /// Kafka: invalid UTF-8 is replaced with U+FFFD.
     pub fn nullable_string(&mut self, flexible: bool) -> Result<Option<String>> {
         let Some(bytes) = self.string_bytes(flexible)? else { return Ok(None) };
         if let Ok(text) = std::str::from_utf8(bytes) {
@@ -204,7 +205,7 @@ impl<'a> Reader<'a> {
         self.nullable_string(flexible)?.ok_or(DecodeError::Null)
     }
 
-    /// The bytes of a byte or records field where they lie.
+    /// Reads a bytes or records field without copying.
     #[inline]
     pub fn bytes_in_place(&mut self, flexible: bool) -> Result<Option<&'a [u8]>> {
         match self.long_len(flexible)? {
@@ -223,8 +224,8 @@ impl<'a> Reader<'a> {
         self.nullable_bytes(flexible)?.ok_or(DecodeError::Null)
     }
 
-    /// The length of an array whose elements take at least `element_bytes_min` bytes here; `None` is null. Once this has
-    /// answered, the elements are known to fit into the bytes left.
+    /// Reads the length of an array whose elements are at least `element_bytes_min` bytes on the wire; `None`
+    /// is null. Fails unless that many minimal elements fit in the remaining bytes.
     #[inline]
     pub fn array_len(&mut self, flexible: bool, element_bytes_min: usize) -> Result<Option<usize>> {
         let Some(len) = self.long_len(flexible)? else { return Ok(None) };
@@ -234,7 +235,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// An empty vector with room for an array of `len` elements, paid for from the budget.
+    /// Returns an empty vector with capacity for `len` elements, charged to the budget.
     pub fn vec<T>(&mut self, len: usize) -> Result<Vec<T>> {
         self.charge(len.saturating_mul(size_of::<T>()))?;
         Ok(Vec::with_capacity(len))
@@ -263,15 +264,15 @@ impl<'a> Reader<'a> {
         self.nullable_array(flexible, element_bytes_min, element)?.ok_or(DecodeError::Null)
     }
 
-    /// How many tagged fields follow.
-    /// Kafka: the count has a sign, and a negative one means none.
+    /// Reads the number of tagged fields.
+    /// Kafka: the count is signed, and a negative count means none.
     #[inline]
     pub fn tag_count(&mut self) -> Result<u32> {
         let count = self.unsigned_varint()?;
         Ok(if count > i32::MAX as u32 { 0 } else { count })
     }
 
-    /// The next tagged field: its tag and how long its value says it is.
+    /// Reads the next tagged field's tag and declared size.
     #[inline]
     pub fn tag(&mut self) -> Result<(u32, usize)> {
         Ok((self.unsigned_varint()?, self.unsigned_varint()? as usize))
@@ -282,17 +283,17 @@ impl<'a> Reader<'a> {
         self.take(bytes).map(drop)
     }
 
-    /// Whether a nullable struct follows.
+    /// Reads the presence marker of a nullable struct.
     pub fn is_present(&mut self) -> Result<bool> {
         Ok(self.i8()? >= 0)
     }
 
-    /// Whether a nullable struct follows, where it is the value of a tagged field.
+    /// Reads the presence marker of a nullable struct that is the value of a tagged field.
     pub fn is_present_tagged(&mut self) -> Result<bool> {
         Ok(self.unsigned_varint()? as i32 > 0)
     }
 
-    /// Skips the tagged fields of a struct that knows none.
+    /// Skips all tagged fields, for a struct that defines none.
     #[inline]
     pub fn skip_tags(&mut self) -> Result<()> {
         for _ in 0..self.tag_count()? {
@@ -312,7 +313,7 @@ mod tests {
         let unsigned = |bytes: &[u8]| Reader::new(bytes).unsigned_varint();
         assert_eq!(unsigned(&[0x7f]), Ok(127));
         assert_eq!(unsigned(&[0x80, 0x01]), Ok(128));
-        assert_eq!(unsigned(&[0x80, 0x00]), Ok(0), "longer than need be is legal");
+        assert_eq!(unsigned(&[0x80, 0x00]), Ok(0), "an overlong encoding is valid");
         assert_eq!(unsigned(&[0xff, 0xff, 0xff, 0xff, 0x0f]), Ok(u32::MAX));
         assert_eq!(
             unsigned(&[0xff, 0xff, 0xff, 0xff, 0x7f]),
@@ -390,7 +391,7 @@ mod tests {
         assert_eq!(
             Reader::new(&[0xff, 0xff, 0xff, 0xff, 0x0f]).skip_tags(),
             Ok(()),
-            "a negative count is none"
+            "a negative count means no tags"
         );
         assert_eq!(Reader::new(&[0xff, 0xff, 0xff, 0xff, 0x07]).skip_tags(), Err(DecodeError::Short));
         assert_eq!(Reader::new(&[1, 0, 0xff, 0xff, 0xff, 0xff, 0x0f]).skip_tags(), Err(DecodeError::Short));

@@ -1,4 +1,4 @@
-//! Puts a message together.
+//! Encodes primitives into a buffer.
 
 use bytes::Bytes;
 
@@ -21,7 +21,7 @@ impl Writer {
         Self { out: Vec::with_capacity(bytes) }
     }
 
-    /// Goes on where `out` ends.
+    /// Creates a writer that appends to `out`.
     pub fn append_to(out: Vec<u8>) -> Self {
         Self { out }
     }
@@ -38,12 +38,12 @@ impl Writer {
         &self.out
     }
 
-    /// What was written, to be patched.
+    /// The written bytes, for patching.
     pub fn written_mut(&mut self) -> &mut [u8] {
         &mut self.out
     }
 
-    /// Forgets all that was written and keeps the room for it.
+    /// Discards the written bytes and keeps the capacity.
     pub fn clear(&mut self) {
         self.out.clear();
     }
@@ -164,14 +164,15 @@ impl Writer {
         self.nullable_bytes(Some(bytes), flexible)
     }
 
-    /// Begins a tagged field. What is written up to `end_tag` is its value.
+    /// Starts a tagged field. Everything written until `end_tag` is its value.
     pub fn begin_tag(&mut self, tag: u32) -> TagStart {
         self.unsigned_varint(tag);
         self.out.push(0);
         TagStart(self.out.len())
     }
 
-    /// The size goes before the value, and most values are short: one byte is kept free for it, and a longer one moves the value.
+    /// Finishes a tagged field by writing its size before the value. One byte was reserved, which is usually
+    /// enough; a longer size shifts the value.
     pub fn end_tag(&mut self, start: TagStart) -> Result<()> {
         let TagStart(value_at) = start;
         let mut size = i32::try_from(self.out.len() - value_at).map_err(|_| EncodeError::TooLong)? as u32;
@@ -186,24 +187,24 @@ impl Writer {
         Ok(())
     }
 
-    /// Closes a struct of a flexible version that has no tagged fields to say.
+    /// Writes an empty tagged-field section, which ends a struct in a flexible version.
     pub fn no_tags(&mut self) {
         self.out.push(0);
     }
 
-    /// Whether a nullable struct follows.
+    /// Writes the presence marker of a nullable struct.
     pub fn presence(&mut self, present: bool) {
         self.i8(if present { 1 } else { -1 });
     }
 
-    /// Whether a nullable struct follows, where it is the value of a tagged field.
+    /// Writes the presence marker of a nullable struct that is the value of a tagged field.
     pub fn presence_tagged(&mut self, present: bool) {
         self.u8(present.into());
     }
 }
 
-/// Where the value of a tagged field begins.
-#[must_use = "the field is complete with end_tag"]
+/// The position at which a tagged field's value starts.
+#[must_use = "pass this to end_tag to complete the field"]
 #[derive(Debug)]
 pub struct TagStart(usize);
 

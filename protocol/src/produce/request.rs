@@ -1,4 +1,4 @@
-//! A Produce request where it lies.
+//! A zero-copy view of a Produce request.
 
 use std::ops::Range;
 
@@ -8,32 +8,32 @@ use super::{FLEXIBLE_FROM, TOPIC_IDS_FROM, VERSIONS};
 use crate::primitives::{DecodeError, Reader};
 use crate::topic_key::TopicKey;
 
-/// Smallest encodings of any version. They bound the counts before anything is walked.
+/// Minimum encoded sizes over all versions, used to bound array lengths before iterating.
 const TOPIC_BYTES_MIN: usize = 3;
 const PARTITION_BYTES_MIN: usize = 6;
 
-/// Topics and partitions of one request. Each costs its reader far more than the few bytes it may take here; clients
-/// that produce to a hundredth of this at once are not known.
+/// Maximum number of topics plus partitions in one request. Each costs the broker far more than its few bytes
+/// on the wire, and no known client sends even a hundredth of this.
 const ENTRIES_MAX: usize = 500_000;
 
-const CHECKED: &str = "the request was checked as a whole when the view was made";
+const CHECKED: &str = "the request was validated in parse";
 
-/// The body of a request, checked from end to end. Walking it cannot fail.
+/// A fully validated request body, so iterating cannot fail.
 #[derive(Clone, Debug)]
 pub struct ProduceRequestView<'a> {
-    /// UTF-8 only by contract.
+    /// Expected to be UTF-8, but not validated.
     pub transactional_id: Option<&'a [u8]>,
     pub acks: i16,
     pub timeout_ms: i32,
-    /// Over all topics, as listed: a partition listed twice counts twice.
+    /// The number of partitions in all topics; a partition listed twice counts twice.
     pub partition_count: usize,
-    /// Of all partitions together.
+    /// Total size of the records of all partitions.
     pub records_bytes: usize,
     topics: ProduceTopics<'a>,
 }
 
 impl<'a> ProduceRequestView<'a> {
-    /// Kafka: bytes after the body are no error.
+    /// Kafka: trailing bytes after the body are ignored.
     pub fn parse(body: &'a [u8], version: i16) -> Result<Self, DecodeError> {
         if !VERSIONS.contains(&version) {
             return Err(DecodeError::Version);
@@ -127,12 +127,13 @@ impl ExactSizeIterator for ProducePartitions<'_> {}
 pub struct ProducePartition<'a> {
     pub index: i32,
     pub records: Option<&'a [u8]>,
-    /// Where the records lie in the body.
+    /// The byte range of the records within the body.
     pub records_at: Range<usize>,
 }
 
 impl ProducePartition<'_> {
-    /// The records without a copy, out of the body that the view was made of.
+    /// Returns the records as a zero-copy slice of `body`, which must be the buffer that the view was parsed
+    /// from.
     pub fn slice_of(&self, body: &Bytes) -> Option<Bytes> {
         self.records.map(|_| body.slice(self.records_at.clone()))
     }

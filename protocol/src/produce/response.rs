@@ -1,4 +1,4 @@
-//! A Produce response, written as its parts become known.
+//! Writes a Produce response incrementally.
 
 use super::{
     CURRENT_LEADER_FROM, FLEXIBLE_FROM, LOG_START_OFFSET_FROM, RECORD_ERRORS_FROM, TOPIC_IDS_FROM, VERSIONS,
@@ -8,7 +8,7 @@ use crate::leader_hint::{CurrentLeader, NodeEndpoint, write_node_endpoints};
 use crate::primitives::{EncodeError, Writer};
 use crate::topic_key::TopicKey;
 
-/// What became of one partition's batch. What a version has no place for is left out.
+/// One partition's part of the response. Fields that the version lacks are omitted.
 #[derive(Clone, Copy, Debug)]
 pub struct ProduceAnswer<'a> {
     pub index: i32,
@@ -21,7 +21,7 @@ pub struct ProduceAnswer<'a> {
     pub current_leader: Option<CurrentLeader>,
 }
 
-/// Why the record at this place in the batch was refused.
+/// Why the record at `batch_index` was rejected.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordErrorAnswer<'a> {
     pub batch_index: i32,
@@ -29,7 +29,7 @@ pub struct RecordErrorAnswer<'a> {
 }
 
 impl ProduceAnswer<'_> {
-    /// With Kafka's "unknown" in every other field.
+    /// An error response, with all other fields set to Kafka's value for "unknown".
     pub fn error(index: i32, error_code: ErrorCode) -> Self {
         Self {
             index,
@@ -44,9 +44,10 @@ impl ProduceAnswer<'_> {
     }
 }
 
-/// Writes a response after what `w` holds. Topics and partitions come in the order of the calls, as many as were announced.
+/// Appends a response to `w`. Topics and partitions are written in call order and must match the declared
+/// counts.
 #[derive(Debug)]
-#[must_use = "a response is complete with finish"]
+#[must_use = "call finish to complete the response"]
 pub struct ProduceResponseWriter<'w> {
     w: &'w mut Writer,
     version: i16,
@@ -64,7 +65,7 @@ impl<'w> ProduceResponseWriter<'w> {
     }
 
     pub fn topic(&mut self, key: TopicKey<'_>, partition_count: usize) -> Result<(), EncodeError> {
-        assert!(self.topics_left > 0 && self.partitions_left == 0, "topics and partitions come as announced");
+        assert!(self.topics_left > 0 && self.partitions_left == 0, "topics and partitions must match the declared counts");
         let flexible = self.is_flexible();
         key.write(self.w, self.version >= TOPIC_IDS_FROM, flexible);
         self.w.array_len(Some(partition_count), flexible)?;
@@ -75,7 +76,7 @@ impl<'w> ProduceResponseWriter<'w> {
     }
 
     pub fn partition(&mut self, answer: &ProduceAnswer<'_>) -> Result<(), EncodeError> {
-        assert!(self.partitions_left > 0, "partitions come as announced");
+        assert!(self.partitions_left > 0, "partitions must match the declared count");
         let (version, flexible) = (self.version, self.is_flexible());
         let w = &mut *self.w;
         w.i32(answer.index);
@@ -118,7 +119,7 @@ impl<'w> ProduceResponseWriter<'w> {
     ) -> Result<(), EncodeError> {
         assert!(
             self.topics_left == 0 && self.partitions_left == 0,
-            "topics and partitions come as announced"
+            "topics and partitions must match the declared counts"
         );
         self.w.i32(throttle_time_ms);
         if self.version >= CURRENT_LEADER_FROM {

@@ -1,5 +1,5 @@
-//! Leaves out what a transaction took back. The broker names the aborted transactions that a fetch touches; which batches that
-//! concerns is the reader's to find out.
+//! Filters out the records of aborted transactions. A Fetch response lists the aborted transactions that
+//! overlap it, and the consumer must work out which batches belong to them.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -7,12 +7,12 @@ use super::batch::BatchView;
 use super::control::{ControlRecord, only_record};
 use crate::messages::fetch_response::AbortedTransaction;
 
-/// Of one answer to a fetch, for one partition.
+/// The filter for one partition of one Fetch response.
 #[derive(Debug)]
 pub struct Aborted {
-    /// By first offset; not begun yet.
+    /// First offset and producer id of the aborted transactions not reached yet, sorted by first offset.
     ahead: VecDeque<(i64, i64)>,
-    /// Producers within an aborted transaction.
+    /// Producers that are currently inside an aborted transaction.
     open: BTreeSet<i64>,
 }
 
@@ -26,7 +26,8 @@ impl Aborted {
         Self { ahead: ahead.into(), open: BTreeSet::new() }
     }
 
-    /// Whether the records of this batch are none that a reader should see. To be asked for every batch, in order.
+    /// Whether the batch must be hidden from the application: it is aborted or a control batch. Must be
+    /// called for every batch, in order.
     pub fn drops(&mut self, batch: &BatchView<'_>) -> bool {
         while let Some((_, producer_id)) =
             self.ahead.front().filter(|(first, _)| *first <= batch.last_offset())

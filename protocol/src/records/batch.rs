@@ -1,4 +1,4 @@
-//! A view over the bytes of one batch, and the few places where a leader writes into them.
+//! A view over the bytes of one record batch, and the few header updates that a leader makes in place.
 
 use std::fmt;
 
@@ -7,17 +7,17 @@ use crate::crc32c::crc32c;
 
 pub const HEADER_BYTES: usize = 61;
 pub const MAGIC: i8 = 2;
-/// What the length field does not count: base offset and length itself.
+/// The bytes that the length field does not count: the base offset and the length field itself.
 pub const LENGTH_OVERHEAD_BYTES: usize = 12;
-/// "No producer id": the batch is not idempotent.
+/// The producer id of a batch that is not idempotent.
 pub const NO_PRODUCER_ID: i64 = -1;
 pub const NO_PRODUCER_EPOCH: i16 = -1;
 pub const NO_SEQUENCE: i32 = -1;
 pub const NO_TIMESTAMP: i64 = -1;
 
-/// The smallest length field of any version, that of magic 0.
+/// The smallest valid length field of any version, which is that of magic 0.
 const LENGTH_MIN: i32 = 14;
-/// Up to and with the magic: without it the version of a batch is unknown.
+/// The header size up to and including the magic byte, which determines the batch format.
 const UP_TO_MAGIC_BYTES: usize = 17;
 
 const BASE_OFFSET_AT: usize = 0;
@@ -40,30 +40,30 @@ const TRANSACTIONAL: i16 = 0x10;
 const CONTROL: i16 = 0x20;
 const DELETE_HORIZON: i16 = 0x40;
 
-/// Why bytes are not a batch.
+/// Why a batch is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BatchError {
-    /// The bytes end before the batch does.
+    /// The batch is truncated.
     TooShort,
-    /// No batch has this length.
+    /// The length field is invalid.
     BadLength(i32),
-    /// Magic 0 and 1 are formats that nobody writes any more; others were never defined.
+    /// The magic is unsupported: 0 and 1 are obsolete formats, and others were never defined.
     BadMagic(i8),
-    /// A message of magic 0 or 1 that is not what its checksum promises.
+    /// A message of magic 0 or 1 is malformed, although its checksum matches.
     BadMessage,
-    /// The bytes are not those that were sent.
+    /// The checksum does not match the content.
     BadCrc { stored: u32, computed: u32 },
 }
 
 impl fmt::Display for BatchError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TooShort => f.write_str("the bytes end before the batch does"),
-            Self::BadLength(length) => write!(f, "no batch has length {length}"),
-            Self::BadMessage => f.write_str("no message of magic 0 or 1 is like this"),
+            Self::TooShort => f.write_str("the record batch is truncated"),
+            Self::BadLength(length) => write!(f, "invalid record batch length {length}"),
+            Self::BadMessage => f.write_str("malformed message of magic 0 or 1"),
             Self::BadMagic(magic) => write!(f, "magic {magic} is not supported"),
             Self::BadCrc { stored, computed } => {
-                write!(f, "the checksum is {computed:08x} and should be {stored:08x}")
+                write!(f, "checksum mismatch: computed {computed:08x}, stored {stored:08x}")
             }
         }
     }
@@ -71,8 +71,8 @@ impl fmt::Display for BatchError {
 
 impl std::error::Error for BatchError {}
 
-/// How many bytes the batch at the start of `bytes` takes, whatever its version; `None` if they end before it does.
-/// Kafka: the length is judged before the magic, the magic before it is known whether all bytes are there.
+/// Returns the size of the batch (of any magic) at the start of `bytes`, or `None` if it is incomplete.
+/// Kafka: the length is validated first, then the magic, then whether the batch is complete.
 pub fn next_len(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     let Some(length) = bytes.get(LENGTH_AT..LENGTH_AT + 4) else { return Ok(None) };
     let length = i32::from_be_bytes(length.try_into().expect("four bytes"));
@@ -90,15 +90,16 @@ pub fn next_len(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     Ok((bytes.len() >= whole).then_some(whole))
 }
 
-/// One whole batch of magic 2 where it lies. Its lengths are checked; checksum, counts and records are not.
+/// A zero-copy view of one complete batch of magic 2. Its length is validated; its checksum, counts and
+/// records are not.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct BatchView<'a> {
-    // Invariant: at least HEADER_BYTES long, and exactly as long as the length field says.
+    // Invariant: at least `HEADER_BYTES` long, and exactly as long as the length field specifies.
     bytes: &'a [u8],
 }
 
 impl<'a> BatchView<'a> {
-    /// The batch at the start of `bytes`. More may follow it.
+    /// Parses the batch at the start of `bytes`, ignoring any later bytes.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, BatchError> {
         let whole = next_len(bytes)?.ok_or(BatchError::TooShort)?;
         let magic = bytes[MAGIC_AT] as i8;
@@ -116,7 +117,7 @@ impl<'a> BatchView<'a> {
         if stored == computed { Ok(()) } else { Err(BatchError::BadCrc { stored, computed }) }
     }
 
-    /// The batch and nothing after it.
+    /// The bytes of exactly this batch.
     pub fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
@@ -126,7 +127,7 @@ impl<'a> BatchView<'a> {
     }
 
     fn field<const N: usize>(&self, at: usize) -> [u8; N] {
-        *self.bytes[at..].first_chunk().expect("a batch holds its header")
+        *self.bytes[at..].first_chunk().expect("a batch is at least as long as its header")
     }
 
     pub fn base_offset(&self) -> i64 {
@@ -149,7 +150,7 @@ impl<'a> BatchView<'a> {
         i16::from_be_bytes(self.field(ATTRIBUTES_AT))
     }
 
-    /// `None` for the three numbers that name no codec.
+    /// The compression codec; `None` for the three undefined codec ids.
     pub fn codec(&self) -> Option<Codec> {
         Codec::from_attributes(self.attributes() & CODEC_MASK)
     }
@@ -170,7 +171,7 @@ impl<'a> BatchView<'a> {
         self.attributes() & DELETE_HORIZON != 0
     }
 
-    /// From when on compaction may drop the tombstones and markers in here.
+    /// The time from which compaction may drop this batch's tombstones and transaction markers.
     pub fn delete_horizon_ms(&self) -> Option<i64> {
         self.has_delete_horizon().then(|| self.base_timestamp())
     }
@@ -183,7 +184,7 @@ impl<'a> BatchView<'a> {
         self.base_offset().wrapping_add(self.last_offset_delta().into())
     }
 
-    /// Where the next batch begins.
+    /// The offset after this batch's last offset.
     pub fn next_offset(&self) -> i64 {
         self.last_offset().wrapping_add(1)
     }
@@ -223,7 +224,7 @@ impl<'a> BatchView<'a> {
         i32::from_be_bytes(self.field(COUNT_AT))
     }
 
-    /// All records, compressed as the codec says.
+    /// The encoded records, compressed with the batch's codec.
     pub fn records_bytes(&self) -> &'a [u8] {
         &self.bytes[HEADER_BYTES..]
     }
@@ -246,12 +247,12 @@ impl fmt::Debug for BatchView<'_> {
     }
 }
 
-/// The sequence number `delta` after `base`. After `i32::MAX` comes 0.
+/// The sequence number `delta` after `base`, wrapping from `i32::MAX` to 0.
 pub fn sequence_after(base: i32, delta: i32) -> i32 {
     base.wrapping_add(delta) & i32::MAX
 }
 
-/// One batch after the other. Ends where no whole batch is left, or after the first error.
+/// Iterates over consecutive batches. Stops when no complete batch is left, or after the first error.
 pub fn batches(bytes: &[u8]) -> Batches<'_> {
     Batches { rest: bytes, failed: false }
 }
@@ -263,7 +264,7 @@ pub struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
-    /// What was not yet walked: after the end the bytes of a batch that is not all there, after an error those of the bad one.
+    /// The unconsumed bytes. Once iteration has stopped, they start with the incomplete or invalid batch.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
@@ -290,13 +291,14 @@ impl<'a> Iterator for Batches<'a> {
     }
 }
 
-/// The checksum of a batch, as it should be.
+/// Computes a batch's checksum from its content.
 pub fn crc(batch: &[u8]) -> u32 {
     crc32c(&batch[ATTRIBUTES_AT..])
 }
 
-/// Gives a whole batch its place in the log. With a log append time that becomes the time of all its records, and without one
-/// the batch says that its producer chose the times. Returns whether the checksum had to be written anew.
+/// Writes the base offset and leader epoch into a complete batch. A `log_append_time` becomes the timestamp
+/// of all its records; without one the batch is marked as CreateTime. Returns whether the checksum had to be
+/// recomputed.
 pub fn stamp(batch: &mut [u8], base_offset: i64, leader_epoch: i32, log_append_time: Option<i64>) -> bool {
     batch[BASE_OFFSET_AT..LENGTH_AT].copy_from_slice(&base_offset.to_be_bytes());
     batch[LEADER_EPOCH_AT..MAGIC_AT].copy_from_slice(&leader_epoch.to_be_bytes());
@@ -309,7 +311,7 @@ pub fn stamp(batch: &mut [u8], base_offset: i64, leader_epoch: i32, log_append_t
     }
 }
 
-/// Writes the greatest timestamp of the records, where the producer got it wrong. Returns whether it did.
+/// Corrects the max timestamp if the producer set it wrongly. Returns whether the batch changed.
 pub fn set_max_timestamp(batch: &mut [u8], max_timestamp: i64) -> bool {
     let log_append_time = view(batch).has_log_append_time();
     set_times(batch, log_append_time, max_timestamp)
@@ -327,7 +329,7 @@ fn set_times(batch: &mut [u8], log_append_time: bool, max_timestamp: i64) -> boo
     }
     batch[ATTRIBUTES_AT..LAST_OFFSET_DELTA_AT].copy_from_slice(&attributes.to_be_bytes());
     batch[MAX_TIMESTAMP_AT..PRODUCER_ID_AT].copy_from_slice(&max_timestamp.to_be_bytes());
-    // Cheaper than combining checksums, for every batch that a producer may send.
+    // Recomputing is cheaper than combining checksums, for any batch size that a producer may send.
     let crc = crc(batch);
     batch[CRC_AT..ATTRIBUTES_AT].copy_from_slice(&crc.to_be_bytes());
     true
@@ -337,7 +339,7 @@ fn view(batch: &[u8]) -> BatchView<'_> {
     let view = BatchView { bytes: batch };
     assert!(
         batch.len() >= HEADER_BYTES && view.length_field() == batch.len() - LENGTH_OVERHEAD_BYTES,
-        "only a whole batch is stamped"
+        "the slice must be exactly one complete batch"
     );
     view
 }
@@ -348,7 +350,7 @@ impl BatchView<'_> {
     }
 }
 
-/// All fields of a header, to be written before records. `Default` is an empty batch of no producer.
+/// All fields of a batch header, for writing. `Default` is an empty batch without a producer id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
     pub base_offset: i64,
@@ -389,7 +391,7 @@ impl Default for BatchHeader {
 }
 
 impl BatchHeader {
-    /// All that `batch` says, unless its codec has no name.
+    /// Copies the header of `batch`. Returns `None` if its codec is unknown.
     pub fn of(batch: &BatchView<'_>) -> Option<Self> {
         Some(Self {
             base_offset: batch.base_offset(),
@@ -419,7 +421,8 @@ impl BatchHeader {
         flags.iter().filter(|(set, _)| *set).fold(self.codec as i16, |all, (_, bit)| all | bit)
     }
 
-    /// Writes this header, with length and checksum, into the first bytes of a batch whose records are in place.
+    /// Writes this header, including length and checksum, at the start of a batch whose records are already
+    /// in place.
     pub fn write(&self, batch: &mut [u8]) {
         let length =
             i32::try_from(batch.len() - LENGTH_OVERHEAD_BYTES).expect("a batch is smaller than 2 GiB");

@@ -1,4 +1,4 @@
-//! Makes a batch, record by record.
+//! Builds a batch record by record.
 
 use std::fmt;
 
@@ -7,24 +7,26 @@ use super::compression::{self, Codec};
 use super::record::{Header, Record};
 use crate::primitives::Writer;
 
-/// Kafka: a record's length is a positive 32-bit number, and so is that of a batch.
+/// Kafka: the length of a record or batch is a positive 32-bit number.
 const BATCH_BYTES_MAX: usize = i32::MAX as usize;
 
-/// The batch would be larger than 2 GiB, or its offsets further apart than 2^31.
+/// The batch would exceed 2 GiB, or span more than 2^31 offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchFull;
 
 impl fmt::Display for BatchFull {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("no batch can be so large")
+        f.write_str("the record batch exceeds the format's size or offset limit")
     }
 }
 
 impl std::error::Error for BatchFull {}
 
-/// Collects records under a header. Count, last offset delta, base and max timestamp of that header follow from the records, with three
-/// exceptions: a last offset delta or, for an empty batch, a max timestamp that was given stays if it is greater (compaction keeps the offsets
-/// and the time of what it removed); with a delete horizon the base timestamp stays; with log append time the max timestamp stays.
+/// Builds a batch from a header and records. The count, last offset delta, base timestamp and max timestamp
+/// are derived from the records, with three exceptions. The header's last offset delta is kept if it is
+/// greater, as is its max timestamp in an empty batch (compaction preserves the offsets and time of removed
+/// records). With a delete horizon, the base timestamp is kept. With log append time, the max timestamp is
+/// kept.
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     header: BatchHeader,
@@ -34,13 +36,13 @@ pub struct BatchBuilder {
     next_offset_delta: i32,
 }
 
-/// A marker, or a coordinator's record, fits without growing.
+/// Large enough for a transaction marker or a coordinator record.
 const FIRST_BYTES: usize = 256;
 
 impl BatchBuilder {
     pub fn new(header: BatchHeader) -> Self {
         let header = BatchHeader { count: 0, ..header };
-        // Uncompressed records are written where they stay, behind the room for the header.
+        // Reserve space for the header, so that uncompressed records are written at their final position.
         let mut records = Writer::with_capacity(FIRST_BYTES);
         if header.codec == Codec::None {
             records.raw(&[0; HEADER_BYTES]);
@@ -48,7 +50,7 @@ impl BatchBuilder {
         Self { header, level: None, records, max_timestamp: NO_TIMESTAMP, next_offset_delta: 0 }
     }
 
-    /// `compression.*.level`.
+    /// Sets the compression level (`compression.*.level`).
     #[must_use]
     pub fn with_level(mut self, level: Option<i32>) -> Self {
         self.level = level;
@@ -63,7 +65,7 @@ impl BatchBuilder {
         self.header.count == 0
     }
 
-    /// Bytes of the batch as it is now, before compression.
+    /// The current size of the batch, before compression.
     pub fn uncompressed_bytes(&self) -> usize {
         let header = if self.header.codec == Codec::None { 0 } else { HEADER_BYTES };
         header + self.records.len()
@@ -82,7 +84,7 @@ impl BatchBuilder {
         Ok(offset_delta)
     }
 
-    /// Adds a record with an offset of its own. Offsets rise, in a sound log; there may be gaps.
+    /// Adds a record at an explicit offset delta. In a valid log offsets increase, possibly with gaps.
     pub fn append_at<'h>(
         &mut self,
         offset_delta: i32,
@@ -104,7 +106,7 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Adds a record of another batch as it is, at an offset and a time of this one.
+    /// Copies a record from another batch, with a new offset delta and timestamp.
     pub fn append_record(
         &mut self,
         record: &Record<'_>,
@@ -150,7 +152,7 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// The batch, compressed and with its checksum.
+    /// Returns the finished batch, compressed and checksummed.
     pub fn build(self) -> Result<Vec<u8>, BatchFull> {
         let mut header = self.header;
         if !header.log_append_time && header.count > 0 {
@@ -161,7 +163,7 @@ impl BatchBuilder {
             let records = batch;
             batch = vec![0; HEADER_BYTES];
             if header.count == 0 {
-                // Kafka: an empty batch names no codec and holds not even its empty frame.
+                // Kafka: an empty batch has no codec and does not even contain an empty compression frame.
                 header.codec = Codec::None;
             } else {
                 compression::compress(header.codec, self.level, &records, &mut batch);

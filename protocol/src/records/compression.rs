@@ -1,5 +1,5 @@
-//! The codecs of record batches. Packing is ours to choose, unpacking is of bytes nobody vouches for: it stops at a limit of the
-//! caller's, and before a byte is allocated that the input could not fill.
+//! The compression codecs of record batches. Decompression handles untrusted input: it stops at the caller's
+//! limit, and never allocates more than the input could fill.
 
 mod lz4;
 mod snappy;
@@ -10,7 +10,7 @@ pub(super) use lz4::mend_header as mend_lz4_header;
 use std::fmt;
 use std::io::{self, Read, Write};
 
-/// The number is the one in a batch's attributes.
+/// A compression codec. The discriminant is its id in a batch's attributes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[repr(i16)]
 pub enum Codec {
@@ -36,7 +36,7 @@ impl Codec {
         }
     }
 
-    /// As in `compression.type`.
+    /// The name used in `compression.type`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -54,28 +54,28 @@ impl Codec {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DecompressError {
-    /// Not what the codec writes, or cut short.
+    /// The input is invalid for the codec, or truncated.
     Corrupt(Codec),
-    /// More than `cap_bytes` would come out.
+    /// The output would exceed `cap_bytes`.
     TooLarge { cap_bytes: usize },
-    /// Readers would need a larger window than they allow themselves.
+    /// The zstd window is larger than consumers accept.
     WindowTooLarge,
 }
 
 impl fmt::Display for DecompressError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Corrupt(codec) => write!(f, "these bytes are not {}", codec.name()),
-            Self::TooLarge { cap_bytes } => write!(f, "more than {cap_bytes} bytes come out"),
-            Self::WindowTooLarge => f.write_str("the window is larger than readers allow"),
+            Self::Corrupt(codec) => write!(f, "invalid {} data", codec.name()),
+            Self::TooLarge { cap_bytes } => write!(f, "the decompressed size exceeds {cap_bytes} bytes"),
+            Self::WindowTooLarge => f.write_str("the zstd window is larger than consumers accept"),
         }
     }
 }
 
 impl std::error::Error for DecompressError {}
 
-/// Appends `input`, packed, to `out`. `None` is Kafka's default level; it is -1 for gzip, 9 for lz4 and 3 for zstd there.
-/// Levels of lz4 are accepted and make no difference: the encoder has only the fast one.
+/// Compresses `input` and appends it to `out`. `None` selects Kafka's default level, which is -1 for gzip, 9
+/// for lz4 and 3 for zstd. The lz4 level is accepted but ignored, since the encoder has only a fast mode.
 pub fn compress(codec: Codec, level: Option<i32>, input: &[u8], out: &mut Vec<u8>) {
     match codec {
         Codec::None => out.extend_from_slice(input),
@@ -86,14 +86,15 @@ pub fn compress(codec: Codec, level: Option<i32>, input: &[u8], out: &mut Vec<u8
     }
 }
 
-/// What came out, at most `cap_bytes` of it.
+/// Decompresses `input`. Fails if the output would exceed `cap_bytes`.
 pub fn decompress(codec: Codec, input: &[u8], cap_bytes: usize) -> Result<Vec<u8>, DecompressError> {
     let mut decompressor = Decompressor::new();
     decompressor.fill(codec, input, cap_bytes)?;
     Ok(decompressor.out)
 }
 
-/// What comes out, piece by piece. Of what Snappy packs no reader needs that: it comes to little more than its input.
+/// Returns a streaming decompressor. Snappy is decompressed all at once, since its output is at most a small
+/// multiple of its input.
 pub(super) fn unpacking(codec: Codec, input: &[u8]) -> Result<Box<dyn Read + '_>, DecompressError> {
     Ok(match codec {
         Codec::None => Box::new(input),
@@ -104,16 +105,16 @@ pub(super) fn unpacking(codec: Codec, input: &[u8]) -> Result<Box<dyn Read + '_>
     })
 }
 
-/// Unpacks one input after the other and keeps its memory. One per core is enough.
+/// A decompressor that reuses its memory across inputs. One per core is enough.
 #[derive(Default)]
 pub struct Decompressor {
     out: Vec<u8>,
     zstandard: Option<zstandard::Context>,
 }
 
-/// A larger output buffer is given back before the next input.
+/// A larger output buffer is shrunk to this size before the next input.
 const OUT_BYTES_KEPT: usize = 4 * 1024 * 1024;
-/// How much gzip is expected to unpack to before it is known, for each byte.
+/// The initial estimate of gzip's expansion ratio.
 const GZIP_EXPANSION: usize = 4;
 
 impl Decompressor {
@@ -121,7 +122,8 @@ impl Decompressor {
         Self::default()
     }
 
-    /// What came out, at most `cap_bytes` of it. Uncompressed input is handed through, whatever its size.
+    /// Decompresses `input`. Fails if the output would exceed `cap_bytes`, except that uncompressed input of
+    /// any size is returned as is.
     pub fn decompress<'d>(
         &'d mut self,
         codec: Codec,
@@ -167,14 +169,14 @@ fn gzip_compress(level: Option<i32>, input: &[u8], out: &mut Vec<u8>) {
         _ => flate2::Compression::default(),
     };
     let mut encoder = flate2::write::GzEncoder::new(out, level);
-    encoder.write_all(input).and_then(|()| encoder.try_finish()).expect("a vector takes all that is written");
+    encoder.write_all(input).and_then(|()| encoder.try_finish()).expect("writing to a Vec cannot fail");
 }
 
 fn gzip_decompress(input: &[u8], cap_bytes: usize, out: &mut Vec<u8>) -> Result<(), DecompressError> {
     let mut decoder = flate2::bufread::MultiGzDecoder::new(input);
     let expected = input.len().saturating_mul(GZIP_EXPANSION).max(1);
     loop {
-        // One byte more than allowed, to see whether there is one.
+        // Read up to one byte past the limit, to detect output that exceeds it.
         let room = out.len().max(expected).min(cap_bytes.saturating_add(1) - out.len());
         out.reserve_exact(room);
         let read = decoder.by_ref().take(room as u64).read_to_end(out);
@@ -192,7 +194,7 @@ fn gzip_decompress(input: &[u8], cap_bytes: usize, out: &mut Vec<u8>) -> Result<
 mod tests {
     use super::*;
 
-    /// Half words, half noise.
+    /// Returns partly compressible data: repeated text mixed with random bytes.
     pub(super) fn sample(bytes: usize) -> Vec<u8> {
         let mut seed = 42u64;
         let mut out = Vec::new();

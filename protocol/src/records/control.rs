@@ -1,6 +1,7 @@
-//! Control records: what brokers and controllers write into a log between the records of clients. A batch is all control or all data.
+//! Control records, which brokers and controllers write into a log between client records. A batch holds only
+//! control records or only data.
 //!
-//! The key says the type; the value is a message that begins with its own version.
+//! The key holds the record type; the value is a message that starts with its own version.
 
 use super::batch::{BatchHeader, BatchView};
 use super::builder::{BatchBuilder, BatchFull};
@@ -23,7 +24,7 @@ const KRAFT_VOTERS: i16 = 6;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum ControlRecord {
-    /// The end of a transaction, by the coordinator of this epoch.
+    /// A transaction marker (like `Commit`), written by the coordinator with this epoch.
     Abort {
         coordinator_epoch: i32,
     },
@@ -35,14 +36,14 @@ pub enum ControlRecord {
     SnapshotFooter(SnapshotFooterRecord),
     KRaftVersion(KRaftVersionRecord),
     KRaftVoters(VotersRecord),
-    /// Of a later Kafka. Readers skip it.
+    /// A type from a newer Kafka version. Readers skip it.
     Unknown(i16),
 }
 
 impl ControlRecord {
     pub fn decode(record: &Record<'_>) -> Result<Self, DecodeError> {
         let mut key = Reader::new(record.key.ok_or(DecodeError::Null)?);
-        // Kafka: a later version of the key begins with the same type.
+        // Kafka: newer key versions start with the same version and type fields.
         let (_, kind) = (key.i16()?, key.i16()?);
         let value = || record.value.ok_or(DecodeError::Null);
         Ok(match kind {
@@ -57,7 +58,7 @@ impl ControlRecord {
         })
     }
 
-    /// The type, as the key says it.
+    /// The control record type, as stored in the key.
     pub fn kind(&self) -> i16 {
         match self {
             Self::Abort { .. } => ABORT,
@@ -76,7 +77,7 @@ impl ControlRecord {
         [a, b, c, d]
     }
 
-    /// Empty for a type that is unknown.
+    /// Encodes the record's value; empty for an unknown type.
     pub fn value(&self) -> Result<Vec<u8>, EncodeError> {
         let mut w = Writer::new();
         match self {
@@ -95,7 +96,7 @@ impl ControlRecord {
     }
 }
 
-/// Kafka: of a later version only what the oldest one says is read.
+/// Kafka: in a newer version, only the fields of the oldest version are read.
 fn coordinator_epoch(value: &[u8]) -> Result<i32, DecodeError> {
     let mut r = Reader::new(value);
     if r.i16()? < 0 {
@@ -104,13 +105,14 @@ fn coordinator_epoch(value: &[u8]) -> Result<i32, DecodeError> {
     Ok(EndTxnMarker::decode(&mut r, 0)?.coordinator_epoch)
 }
 
-/// A message that begins with its version; of a later one the part that is known is read.
+/// Decodes a message that starts with its version. In a newer version, only the known fields are read.
 fn versioned<M: Message>(value: &[u8]) -> Result<M, DecodeError> {
     let version = Reader::new(value).i16()?;
     M::from_bytes(value, version.min(*M::VERSIONS.end()))
 }
 
-/// The control record of a batch that holds one, as those that end transactions do; `None` for any other batch.
+/// Decodes the record of a control batch with exactly one record, such as a transaction marker. Returns
+/// `None` for any other batch.
 pub fn only_record(batch: &BatchView<'_>) -> Option<Result<ControlRecord, DecodeError>> {
     if !batch.is_control() || batch.count() != 1 {
         return None;
@@ -119,17 +121,18 @@ pub fn only_record(batch: &BatchView<'_>) -> Option<Result<ControlRecord, Decode
     Some(record.map_err(|_| DecodeError::Short).and_then(|record| ControlRecord::decode(&record)))
 }
 
-/// The batch that ends a producer's transaction in one partition.
+/// Builds the marker batch that commits or aborts a producer's transaction in one partition.
 pub fn end_transaction(header: BatchHeader, timestamp: i64, commit: bool, coordinator_epoch: i32) -> Vec<u8> {
     let marker = match commit {
         true => ControlRecord::Commit { coordinator_epoch },
         false => ControlRecord::Abort { coordinator_epoch },
     };
     let header = BatchHeader { transactional: true, ..header };
-    control_batch(header, timestamp, &[marker]).expect("a marker is a few bytes")
+    control_batch(header, timestamp, &[marker]).expect("a marker always fits in a batch")
 }
 
-/// A batch of control records, all of one time. The header says where it goes and, for a marker, whose transaction it ends.
+/// Builds a batch of control records with one timestamp. The header supplies the offset and, for a marker,
+/// the producer.
 pub fn control_batch(
     header: BatchHeader,
     timestamp: i64,

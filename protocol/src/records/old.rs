@@ -1,4 +1,4 @@
-//! Messages of magic 0 and 1: what Kafka wrote before version 0.11, and what logs from then still hold.
+//! Legacy messages of magic 0 and 1, which Kafka wrote before version 0.11 and old logs still contain.
 //!
 //! ```text
 //!  0  offset       i64   of a compressed message: that of the last one in it
@@ -10,10 +10,11 @@
 //!     key, value         each with its length as i32, -1 for null
 //! ```
 //!
-//! The value of a compressed message is a row of messages. With magic 1 their offsets count from the first one.
+//! The value of a compressed message is a message set. With magic 1, the inner offsets are relative to the
+//! first message.
 //!
-//! [`Entry`] shows what lies in a log as a batch of magic 2, whatever its magic is, so that nobody else has to know. Consumers
-//! get the bytes as they lie there.
+//! [`Entry`] presents a log entry of any magic as a batch of magic 2, so that other code need not handle the
+//! legacy formats. Consumers receive the stored bytes unchanged.
 
 use std::borrow::Cow;
 
@@ -24,16 +25,17 @@ use super::builder::BatchBuilder;
 use super::compression::{Codec, decompress, mend_lz4_header};
 use crate::primitives::Reader;
 
-/// What lies at one place in a log: a batch, or one message of before.
+/// One entry of a log: a record batch or a legacy message.
 #[derive(Debug)]
 pub struct Entry<'a> {
     stored: &'a [u8],
-    /// The bytes of a batch that says the same, if they are others.
+    /// The equivalent batch of magic 2, if the entry is a legacy message.
     made: Option<Vec<u8>>,
 }
 
 impl<'a> Entry<'a> {
-    /// The first of those in `bytes`. A message of before is all read here, its checksum and records included.
+    /// Parses the first entry in `bytes`. A legacy message is fully decoded here, including its checksum and
+    /// records.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, BatchError> {
         let len = entry_len(bytes)?.ok_or(BatchError::TooShort)?;
         let stored = &bytes[..len];
@@ -41,22 +43,22 @@ impl<'a> Entry<'a> {
         Ok(Self { stored, made })
     }
 
-    /// As it lies in the log.
+    /// The bytes as stored in the log.
     pub fn stored(&self) -> &'a [u8] {
         self.stored
     }
 
-    /// In today's form.
+    /// The entry as a batch of magic 2.
     pub fn batch(&self) -> BatchView<'_> {
         BatchView::parse(self.made.as_deref().unwrap_or(self.stored))
-            .expect("it was judged when it was parsed")
+            .expect("the entry was validated in parse")
     }
 
     pub fn magic(&self) -> i8 {
         self.stored[MAGIC_AT] as i8
     }
 
-    /// The checksum that is stored.
+    /// The stored checksum.
     pub fn crc(&self) -> u32 {
         match self.made {
             Some(_) => u32::from_be_bytes(self.stored[CRC_AT..MAGIC_AT].try_into().expect("four bytes")),
@@ -64,7 +66,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// Its number, as in the attributes.
+    /// The codec id from the stored attributes.
     pub fn codec_bits(&self) -> i16 {
         match self.made {
             Some(_) => i16::from(self.stored[MAGIC_AT + 1] as i8 & CODEC_MASK),
@@ -73,7 +75,7 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// How many bytes the entry at the start of `bytes` takes; `None` if they end before it does.
+/// Returns the size of the entry at the start of `bytes`, or `None` if it is incomplete.
 pub fn entry_len(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     match next_len(bytes)? {
         Some(len) if !is_old(bytes) && len < HEADER_BYTES => {
@@ -83,7 +85,7 @@ pub fn entry_len(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     }
 }
 
-/// One entry after the other. Ends where no whole one is left, or after the first error.
+/// Iterates over consecutive entries. Stops when no complete entry is left, or after the first error.
 pub fn entries(bytes: &[u8]) -> impl Iterator<Item = Result<Entry<'_>, BatchError>> {
     let mut rest = bytes;
     std::iter::from_fn(move || match Entry::parse(rest) {
@@ -151,7 +153,7 @@ impl<'a> Message<'a> {
         }
         let mut packed = Cow::Borrowed(self.value.ok_or(BatchError::BadMessage)?);
         if codec == Codec::Lz4 && self.magic == 0 {
-            // Kafka: with magic 0 the frame's header has a wrong checksum.
+            // Kafka: with magic 0, the LZ4 frame header has an incorrect checksum.
             mend_lz4_header(packed.to_mut());
         }
         decompress(codec, &packed, UNPACKED_BYTES_MAX).map(Some).map_err(|_| BatchError::BadMessage)
@@ -196,7 +198,7 @@ fn as_batch(stored: &[u8]) -> Result<Vec<u8>, BatchError> {
 
 fn parse_all(mut bytes: &[u8]) -> Result<Vec<Message<'_>>, BatchError> {
     let mut messages = Vec::new();
-    // Kafka: a last one that is cut short does not count.
+    // Kafka: a truncated last message is ignored.
     while let Some(len) = next_len(bytes)? {
         let (message, rest) = bytes.split_at(len);
         if !is_old(message) {
@@ -212,7 +214,7 @@ const CRC_AT: usize = 12;
 const MAGIC_AT: usize = 16;
 const CODEC_MASK: i8 = 0x07;
 const LOG_APPEND_TIME: i8 = 0x08;
-/// A compressed message that holds more is taken for damage.
+/// A compressed message that expands beyond this size is treated as corrupt.
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
 
 #[cfg(test)]

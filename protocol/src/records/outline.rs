@@ -1,5 +1,5 @@
-//! Records in outline: where and when each of a batch is, and whether it has a key. Nothing has to be held for that, so it
-//! works for batches of any size: of one that unpacks to far more than was sent only a small window is in memory.
+//! Record outlines: each record's offset, timestamp and whether it has a key. This needs no record content,
+//! so it works for batches of any size: a highly compressed batch is streamed through a small window.
 
 use std::fmt;
 use std::io::Read;
@@ -10,16 +10,16 @@ use super::record::{Record, RecordError, Records};
 use super::skim::Skimmed;
 use crate::primitives::{DecodeError, Reader};
 
-/// A batch that unpacks to no more than this many times its size is held whole, for that is faster.
+/// A batch that expands by at most this factor is fully decompressed into memory, which is faster.
 const HELD_FACTOR: usize = 64;
 const HELD_BYTES_MIN: usize = 1 << 20;
 const WINDOW_BYTES: usize = 64 << 10;
-/// The longest number in a record.
+/// The maximum size of a varint in a record.
 const NUMBER_BYTES_MAX: usize = 10;
 
 impl<'a> BatchView<'a> {
-    /// The records, of which keys, values and headers may be missing: a key is then empty if there is one. Ends with an error
-    /// where more than `cap_bytes` come out.
+    /// Iterates over the records, possibly without their keys, values and headers; a non-null key is then
+    /// empty. Fails if the decompressed size exceeds `cap_bytes`.
     pub fn outlines<'d>(
         &self,
         decompressor: &'d mut Decompressor,
@@ -50,7 +50,7 @@ enum Way<'a> {
 }
 
 impl Outlines<'_> {
-    /// Before the first one is taken.
+    /// Summarizes buffered records. Must be called before the first `next`.
     pub(super) fn skim(&self) -> Option<Skimmed> {
         match &self.0 {
             Way::Held(records) => records.skim(),
@@ -74,7 +74,7 @@ struct Passing<'a> {
     source: Box<dyn Read + 'a>,
     codec: Codec,
     window: Box<[u8]>,
-    /// What of the window is not yet passed.
+    /// `at..end` is the unconsumed part of the window.
     at: usize,
     end: usize,
     cap_bytes: usize,
@@ -98,7 +98,7 @@ impl<'a> Passing<'a> {
         }
     }
 
-    /// As [`Records`] go on and end.
+    /// Yields the next record, with the same errors and termination as [`Records`].
     fn next(&mut self) -> Option<Result<Record<'a>, RecordError>> {
         if self.has_ended {
             return None;
@@ -142,7 +142,7 @@ impl<'a> Passing<'a> {
         Ok(Record::outline(len, attributes, timestamp_delta, offset_delta, has_key))
     }
 
-    /// Takes a number from the `left` bytes of the record.
+    /// Reads a number, and deducts its size from the record's `remaining` bytes.
     fn number<T>(
         &mut self,
         left: &mut usize,
@@ -157,7 +157,7 @@ impl<'a> Passing<'a> {
         Ok(number)
     }
 
-    /// Passes over bytes with their length before them; says whether there are any, or null.
+    /// Skips a length-prefixed field. Returns false if it is null.
     fn pass_nullable(&mut self, left: &mut usize) -> Result<bool, RecordError> {
         match usize::try_from(self.number(left, |r| r.varint())?) {
             Ok(bytes) => self.pass(bytes, left).map(|()| true),
@@ -179,13 +179,13 @@ impl<'a> Passing<'a> {
         Ok(())
     }
 
-    /// The next bytes; fewer only at the end.
+    /// Returns the next `bytes` bytes without consuming them; fewer only at the end of the input.
     fn ahead(&mut self, bytes: usize) -> Result<&[u8], RecordError> {
         while self.end - self.at < bytes && self.fill()? {}
         Ok(&self.window[self.at..self.end.min(self.at + bytes)])
     }
 
-    /// False at the end.
+    /// Refills the window. Returns false at the end of the input.
     fn fill(&mut self) -> Result<bool, RecordError> {
         self.window.copy_within(self.at..self.end, 0);
         (self.at, self.end) = (0, self.end - self.at);
@@ -202,7 +202,7 @@ impl<'a> Passing<'a> {
 
 impl fmt::Debug for Passing<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Passing").field("records_left", &self.records_left).finish_non_exhaustive()
+        f.debug_struct("RecordStream").field("records_left", &self.records_left).finish_non_exhaustive()
     }
 }
 

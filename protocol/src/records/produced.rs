@@ -1,6 +1,8 @@
-//! Judges what a client sent to be appended: Kafka's checks in Kafka's order, so that a batch with two faults is refused for the same one.
+//! Validates batches from producers. Kafka's checks run in Kafka's order, so that a batch with several faults
+//! gets the same error.
 //!
-//! First `only_batch`, when the request is read; then `accept`, when the log's turn comes. Producer state is not looked at here.
+//! `only_batch` runs when the request is parsed, and `accept` just before the append. Producer state is not
+//! checked here.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -14,14 +16,15 @@ use crate::error_code::ErrorCode;
 
 /// First version of Produce that may carry zstd.
 const ZSTD_FROM: i16 = 7;
-/// More are not told one by one. Clients then say of a record that it was part of a bad batch.
+/// Maximum number of per-record errors reported. For the other records, clients only report that the batch
+/// was invalid.
 const RECORD_REFUSALS_MAX: usize = 1_000;
-/// What has to be written anew, now or by compaction, is unpacked into memory: to this many times the largest batch allowed,
-/// or this many bytes if that is more.
+/// A batch that must be rewritten, now or by compaction, is decompressed into memory. The limit is this
+/// multiple of `max.message.bytes`, but at least `REWRITTEN_BYTES_MIN`.
 const REWRITTEN_FACTOR: usize = 64;
 const REWRITTEN_BYTES_MIN: usize = 64 << 20;
 
-/// What a topic asks of a batch.
+/// The topic settings that a produced batch is validated against.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
     /// `message.timestamp.type`
@@ -34,22 +37,22 @@ pub struct Rules {
     pub timestamp_before_max_ms: i64,
     /// `message.timestamp.after.max.ms`
     pub timestamp_after_max_ms: i64,
-    /// `compression.type`; `None` keeps what the producer chose.
+    /// `compression.type`; `None` keeps the producer's codec.
     pub codec: Option<Codec>,
     /// `compression.*.level` of that codec.
     pub level: Option<i32>,
-    /// `max.decompressed.message.bytes`: of one record, where the batch is compressed.
+    /// `max.decompressed.message.bytes`: the limit for one record of a compressed batch.
     pub record_bytes_max: usize,
-    /// No batch may unpack to more.
+    /// The limit on a batch's decompressed size.
     pub unpacked_bytes_max: usize,
 }
 
-/// Why a batch is not appended.
+/// Why a produced batch is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
     Batch(BatchError),
     MoreThanOneBatch,
-    /// The version of the request is older than zstd.
+    /// The request version predates zstd support.
     ZstdTooEarly,
     UnknownCodec,
     BaseOffset(i64),
@@ -62,18 +65,18 @@ pub enum Refusal {
         last_offset_delta: i32,
     },
     Control,
-    /// A producer id, and a sequence that is none.
+    /// The batch has a producer id but a negative sequence number.
     Sequence(i32),
-    /// The records do not read as the batch announces them.
+    /// The records do not decode as the batch header declares.
     Malformed(RecordError),
-    /// Some of the records are not welcome here.
+    /// Some records failed validation.
     Records(Vec<RecordRefusal>),
 }
 
-/// Why one record is not appended, and the batch with it.
+/// Why one record is invalid, which rejects the entire batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordRefusal {
-    /// Its place in the batch.
+    /// The record's index in the batch.
     pub index: i32,
     pub reason: RecordFault,
 }
@@ -82,7 +85,7 @@ pub struct RecordRefusal {
 pub enum RecordFault {
     NoKey,
     Timestamp(i64),
-    /// Only a broker may say that a time is that of the append.
+    /// The producer set the LogAppendTime timestamp type, which only a broker may do.
     LogAppendTime,
 }
 
@@ -91,9 +94,9 @@ impl Refusal {
         match self {
             Self::Batch(BatchError::TooShort | BatchError::BadMagic(0 | 1)) => ErrorCode::INVALID_RECORD,
             Self::Batch(_) => ErrorCode::CORRUPT_MESSAGE,
-            // Kafka: for a codec that does not exist the answer is UNKNOWN_SERVER_ERROR.
+            // Kafka: responds with UNKNOWN_SERVER_ERROR to an unknown codec.
             Self::ZstdTooEarly | Self::UnknownCodec => ErrorCode::UNSUPPORTED_COMPRESSION_TYPE,
-            // Java's producers send such a batch again in parts.
+            // On this error, Java producers split the batch and retry.
             Self::TooLarge { .. }
             | Self::Malformed(RecordError::Decompress(DecompressError::TooLarge { .. })) => {
                 ErrorCode::MESSAGE_TOO_LARGE
@@ -105,7 +108,7 @@ impl Refusal {
         }
     }
 
-    /// The records to blame, if it was records.
+    /// The invalid records, if the batch was rejected because of individual records.
     pub fn records(&self) -> &[RecordRefusal] {
         match self {
             Self::Records(all) => all,
@@ -126,7 +129,8 @@ impl From<RecordError> for Refusal {
     }
 }
 
-/// The one batch that a partition of a request may hold. A second one that is not all there is not seen.
+/// Parses the single batch that a partition of a Produce request may contain. An incomplete second batch is
+/// ignored.
 pub fn only_batch(records: &[u8], request_version: i16) -> Result<BatchView<'_>, Refusal> {
     let batch = BatchView::parse(records)?;
     if request_version < ZSTD_FROM && batch.codec() == Some(Codec::Zstd) {
@@ -138,8 +142,9 @@ pub fn only_batch(records: &[u8], request_version: i16) -> Result<BatchView<'_>,
     }
 }
 
-/// The batch as it is to be appended: as it was sent, unless its codec is not the topic's, or its offsets or its greatest timestamp are
-/// not what its records say. What a leader stamps is left to do.
+/// Validates a batch and returns the bytes to append. They are unchanged unless the codec differs from the
+/// topic's, or the offsets or max timestamp disagree with the records. The leader still has to stamp the
+/// batch.
 pub fn accept<'a>(
     batch: BatchView<'a>,
     rules: &Rules,
@@ -238,7 +243,8 @@ fn walk(
     if refused.is_empty() { Ok(seen) } else { Err(Refusal::Records(refused)) }
 }
 
-/// The greatest timestamp of records of which none can be refused. Nearly all batches are such.
+/// The fast path for nearly all batches: returns the max timestamp if the summary proves that every record is
+/// valid.
 fn latest_if_welcome(batch: &BatchView<'_>, all: Skimmed, rules: &Rules, now_ms: i64) -> Option<i64> {
     let [earliest, latest] = [all.timestamp_delta_min, all.timestamp_delta_max]
         .map(|delta| batch.base_timestamp().checked_add(delta.into()));
@@ -278,7 +284,7 @@ fn rewrite(
 ) -> Result<Vec<u8>, Refusal> {
     let too_large =
         |BatchFull| Refusal::TooLarge { bytes: i32::MAX as usize, bytes_max: rules.message_bytes_max };
-    // The times of the records become their own, also where the producer said that they are those of the append.
+    // Each record gets an explicit timestamp, even if the producer marked the batch as LogAppendTime.
     let mut builder =
         BatchBuilder::new(BatchHeader { log_append_time: false, ..header }).with_level(rules.level);
     for (index, record) in (0..).zip(batch.records(decompressor, rules.rewritten_bytes_max())?) {
@@ -292,25 +298,26 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Batch(error) => error.fmt(f),
-            Self::MoreThanOneBatch => f.write_str("a partition of a request holds one batch, not more"),
-            Self::ZstdTooEarly => write!(f, "zstd needs version {ZSTD_FROM} of Produce"),
-            Self::UnknownCodec => f.write_str("the batch is compressed by no known codec"),
-            Self::BaseOffset(offset) => write!(f, "the batch begins at offset {offset} instead of 0"),
+            Self::MoreThanOneBatch => f.write_str("a Produce request must contain exactly one record batch per partition"),
+            Self::ZstdTooEarly => write!(f, "zstd compression requires Produce version {ZSTD_FROM} or newer"),
+            Self::UnknownCodec => f.write_str("the batch uses an unknown compression codec"),
+            Self::BaseOffset(offset) => write!(f, "the batch's base offset is {offset}, but must be 0"),
             Self::TooLarge { bytes, bytes_max } => {
                 write!(f, "the batch has {bytes} bytes, the topic allows {bytes_max}")
             }
             Self::Count { count, last_offset_delta } => {
                 write!(
                     f,
-                    "the batch counts {count} records, and its last offset delta is {last_offset_delta}"
+                    "the batch's record count {count} is invalid for its last offset delta \
+                     {last_offset_delta}"
                 )
             }
-            Self::Control => f.write_str("clients do not write control batches"),
-            Self::Sequence(sequence) => write!(f, "the batch has a producer id and sequence {sequence}"),
+            Self::Control => f.write_str("clients are not allowed to write control batches"),
+            Self::Sequence(sequence) => write!(f, "the batch has a producer id but the invalid base sequence {sequence}"),
             Self::Malformed(error) => error.fmt(f),
             Self::Records(all) => {
                 let first = all.first().map(|one| one.reason);
-                write!(f, "{} records are refused", all.len())?;
+                write!(f, "{} records were rejected", all.len())?;
                 first.map_or(Ok(()), |reason| write!(f, ", the first because {reason}"))
             }
         }
@@ -322,11 +329,11 @@ impl std::error::Error for Refusal {}
 impl fmt::Display for RecordFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoKey => f.write_str("a compacted topic takes no record without a key"),
+            Self::NoKey => f.write_str("a compacted topic requires every record to have a key"),
             Self::Timestamp(timestamp) => {
                 write!(f, "timestamp {timestamp} is too far from the broker's clock")
             }
-            Self::LogAppendTime => f.write_str("the time of the append is the broker's to say"),
+            Self::LogAppendTime => f.write_str("producers must not set the timestamp type to LogAppendTime"),
         }
     }
 }

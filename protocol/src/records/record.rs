@@ -1,4 +1,4 @@
-//! The records of a batch, walked where they lie.
+//! Iterates over the records of a batch without copying them.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -8,25 +8,26 @@ use super::compression::{Codec, DecompressError, Decompressor};
 use super::skim::{Skimmed, skim};
 use crate::primitives::{DecodeError, Reader};
 
-/// Why bytes are not the records they should be. Kafka answers all of them with INVALID_RECORD or worse.
+/// Why a batch's records cannot be decoded. Kafka responds to all of these with INVALID_RECORD or a more
+/// severe error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordError {
-    /// No such codec.
+    /// The codec id is unknown.
     BadCodec(i16),
     Decompress(DecompressError),
-    /// The count is negative.
+    /// The record count is negative.
     BadCount(i32),
-    /// The bytes end before the last record does, or a length in a record says so.
+    /// The input ends inside a record, or a length in a record exceeds the remaining input.
     TooShort,
-    /// A varint goes on after its last possible byte.
+    /// A varint exceeds its maximum length.
     BadVarint,
-    /// A record is shorter or longer than its length says.
+    /// A record's size differs from its length field.
     BadLength,
-    /// A header count or a header key's length is negative, or a count larger than the bytes left.
+    /// A header count or header key length is negative, or the count exceeds the remaining bytes.
     BadHeader,
-    /// Bytes follow the last record.
+    /// There are bytes after the last record.
     Trailing,
-    /// A compressed record is longer than allowed once it is unpacked.
+    /// A record of a compressed batch exceeds the size limit once decompressed.
     TooLong {
         bytes: usize,
         bytes_max: usize,
@@ -36,16 +37,16 @@ pub enum RecordError {
 impl fmt::Display for RecordError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::BadCodec(bits) => write!(f, "no codec has number {bits}"),
+            Self::BadCodec(bits) => write!(f, "unknown compression codec id {bits}"),
             Self::Decompress(error) => error.fmt(f),
-            Self::BadCount(count) => write!(f, "a batch cannot hold {count} records"),
-            Self::TooShort => f.write_str("the bytes end before the last record does"),
+            Self::BadCount(count) => write!(f, "invalid record count {count}"),
+            Self::TooShort => f.write_str("a record is truncated"),
             Self::BadVarint => f.write_str("a varint in a record is too long"),
-            Self::BadLength => f.write_str("a record is not as long as it says"),
+            Self::BadLength => f.write_str("a record's size does not match its length field"),
             Self::BadHeader => f.write_str("a record header is malformed"),
-            Self::Trailing => f.write_str("bytes follow the last record"),
+            Self::Trailing => f.write_str("unexpected bytes after the last record"),
             Self::TooLong { bytes, bytes_max } => {
-                write!(f, "a record has {bytes} bytes when unpacked, the topic allows {bytes_max}")
+                write!(f, "a record has {bytes} bytes when decompressed, the topic allows {bytes_max}")
             }
         }
     }
@@ -82,7 +83,7 @@ pub struct Record<'a> {
 }
 
 impl<'a> Record<'a> {
-    /// In bytes, as it says itself.
+    /// The record's size in bytes, according to its length field.
     #[allow(clippy::len_without_is_empty, reason = "no record is empty")]
     pub fn len(&self) -> usize {
         self.len
@@ -92,7 +93,7 @@ impl<'a> Record<'a> {
         self.headers
     }
 
-    /// One of which little is known.
+    /// Creates a record without content; a non-null key is represented as empty.
     pub(super) fn outline(
         len: usize,
         attributes: i8,
@@ -131,7 +132,7 @@ fn nullable<'a>(r: &mut Reader<'a>) -> Result<Option<&'a [u8]>, RecordError> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header<'a> {
-    /// UTF-8 by contract, any bytes in fact.
+    /// Expected to be UTF-8, but not validated.
     pub key: &'a [u8],
     pub value: Option<&'a [u8]>,
 }
@@ -147,7 +148,7 @@ impl<'a> Header<'a> {
     }
 }
 
-/// The headers of a record, in order and with repeated keys. They were checked when the record was.
+/// A record's headers, in order and including duplicate keys. They were validated with the record.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Headers<'a> {
     left: usize,
@@ -175,7 +176,7 @@ impl<'a> Iterator for Headers<'a> {
     fn next(&mut self) -> Option<Header<'a>> {
         self.left = self.left.checked_sub(1)?;
         let mut r = Reader::with_budget(self.bytes, 0);
-        let header = Header::read(&mut r).expect("headers were checked when the record was");
+        let header = Header::read(&mut r).expect("headers were validated with the record");
         self.bytes = r.rest();
         Some(header)
     }
@@ -193,7 +194,7 @@ impl fmt::Debug for Headers<'_> {
     }
 }
 
-/// `count` records in `bytes`, which are not compressed or not any more. Ends after the first error.
+/// Iterates over `count` records in uncompressed `bytes`. Stops after the first error.
 pub fn records(bytes: &[u8], count: i32) -> Records<'_> {
     Records { reader: Reader::with_budget(bytes, 0), left: count, state: State::Walking }
 }
@@ -212,7 +213,7 @@ enum State {
 }
 
 impl Records<'_> {
-    /// Before the first one is taken.
+    /// Summarizes the records. Must be called before the first `next`.
     pub(super) fn skim(&self) -> Option<Skimmed> {
         skim(self.reader.rest(), self.left)
     }
@@ -243,7 +244,7 @@ impl<'a> Iterator for Records<'a> {
 }
 
 impl<'a> BatchView<'a> {
-    /// The records, unpacked into `decompressor` if need be and to no more than `cap_bytes`.
+    /// Iterates over the records, decompressing them into `decompressor` if needed, up to `cap_bytes`.
     pub fn records<'d>(
         &self,
         decompressor: &'d mut Decompressor,

@@ -1,8 +1,9 @@
-//! One quick look at records that are as producers make them. It has no errors: what is wrong, or only rare, `record.rs` tells.
+//! A fast single pass over typical producer records. It reports no errors: invalid or merely unusual records
+//! are left to `record.rs`.
 //!
-//! To read records one by one costs as much as to copy them when they are small.
+//! This exists because decoding small records one by one costs as much as copying them.
 
-/// What all records of a batch have in common. They are whole, and their offsets follow each other from 0.
+/// A summary of a batch's records, which are all well-formed and have consecutive offset deltas from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Skimmed {
     pub(super) timestamp_delta_min: i32,
@@ -11,7 +12,7 @@ pub(super) struct Skimmed {
     pub(super) all_have_keys: bool,
 }
 
-/// None: these are not `count` such records and nothing else.
+/// Returns `None` unless `bytes` are exactly `count` typical records.
 pub(super) fn skim(mut bytes: &[u8], count: i32) -> Option<Skimmed> {
     let mut all = Skimmed {
         timestamp_delta_min: i32::MAX,
@@ -45,7 +46,7 @@ fn are_headers(mut bytes: &[u8]) -> Option<bool> {
     Some(count >= 0 && bytes.is_empty())
 }
 
-/// Bytes behind their length, or null.
+/// Reads a length-prefixed, nullable field.
 #[inline(always)]
 fn field<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     match usize::try_from(varint(bytes)?) {
@@ -54,7 +55,8 @@ fn field<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     }
 }
 
-/// Of up to four bytes: 128 MiB, or a day and a half. So far a varint and a varlong are the same.
+/// Reads a varint of up to four bytes, enough for 128 MiB or a day and a half in milliseconds. In that range
+/// a varint and a varlong are identical.
 #[inline(always)]
 fn varint(bytes: &mut &[u8]) -> Option<i32> {
     let mut value = 0;
@@ -106,7 +108,7 @@ mod tests {
             for byte in 0..=u8::MAX {
                 let mut bytes = whole.clone();
                 bytes[at] = byte;
-                // A varint that goes on may get too long for it.
+                // Setting a continuation bit may make a varint too long for `skim`.
                 let is_left = byte >= 0x80 && skim(&bytes, 3).is_none();
                 assert!(is_left || skim(&bytes, 3) == one_by_one(&bytes, 3), "{byte} at {at}");
             }

@@ -1,4 +1,4 @@
-//! Batches that Apache Kafka 4.3.1 made, with what it reads in them.
+//! Batches written by Apache Kafka 4.3.1, with Kafka's own decoding of them.
 
 #![allow(clippy::unwrap_used, dead_code, reason = "shared by several test binaries")]
 
@@ -11,7 +11,7 @@ pub(crate) struct Row {
     pub(crate) codec: String,
     pub(crate) kind: String,
     pub(crate) bytes: Vec<u8>,
-    /// What Kafka reads, batch by batch.
+    /// Kafka's decoding, one value per batch.
     pub(crate) read: Vec<Value>,
 }
 
@@ -21,13 +21,15 @@ impl Row {
     }
 }
 
-/// All rows where the facts of Kafka are at hand, and without the long ones where they are not.
+/// Returns all rows if the full recorded data is available, otherwise the checked-in ones, which omit the
+/// long rows.
 pub(crate) fn batches() -> Vec<Row> {
     let text = facts("batches/batches.tsv").unwrap_or_else(|| include_str!("batches.tsv").to_owned());
     text.lines().skip(1).map(row).collect()
 }
 
-/// A file of facts: in the folder that MILLSTREAM_KAFKA_FACTS names, or beside the workspace.
+/// Reads a file recorded from Kafka, from the directory in `MILLSTREAM_KAFKA_FACTS` or from next to the
+/// workspace.
 pub(crate) fn facts(file: &str) -> Option<String> {
     let beside = || PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/kafka"));
     let folder = std::env::var_os("MILLSTREAM_KAFKA_FACTS").map_or_else(beside, PathBuf::from);
@@ -36,7 +38,7 @@ pub(crate) fn facts(file: &str) -> Option<String> {
 
 fn row(line: &str) -> Row {
     let cells: Vec<&str> = line.split('\t').collect();
-    let &[magic, codec, kind, hex, read] = &cells[..] else { panic!("five columns in {line}") };
+    let &[magic, codec, kind, hex, read] = &cells[..] else { panic!("expected five columns in {line}") };
     Row {
         magic: magic.parse().unwrap(),
         codec: codec.to_owned(),
@@ -46,14 +48,14 @@ fn row(line: &str) -> Row {
     }
 }
 
-/// What a broker answered to a batch, and what its log held then.
+/// A Kafka broker's response to a produced batch, and what it stored in its log.
 pub(crate) struct Append {
     /// The row of `batches` that was sent: magic, codec, kind.
     pub(crate) batch: [String; 3],
     pub(crate) topic_kind: String,
     pub(crate) error: i16,
     pub(crate) record_errors: Vec<i32>,
-    /// `None` where it is just what was sent.
+    /// `None` if the stored bytes equal the sent bytes.
     pub(crate) stored: Option<Vec<u8>>,
 }
 
@@ -65,7 +67,7 @@ pub(crate) fn appends() -> Vec<Append> {
 fn append(line: &str) -> Append {
     let cells: Vec<&str> = line.split('\t').collect();
     let &[magic, codec, kind, topic_kind, error, _, _, _, record_errors, _, _, stored] = &cells[..] else {
-        panic!("twelve columns in {line}")
+        panic!("expected twelve columns in {line}")
     };
     Append {
         batch: [magic, codec, kind].map(str::to_owned),

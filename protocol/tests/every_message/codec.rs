@@ -1,4 +1,4 @@
-//! All messages behind one face, for tests that go through them all.
+//! A type-erased interface to all messages, for tests that iterate over them.
 
 // Each test uses the part it needs.
 #![allow(dead_code, reason = "shared by several test binaries")]
@@ -18,7 +18,7 @@ pub(crate) struct Codec {
     pub(crate) first: i16,
     pub(crate) last: i16,
     pub(crate) flexible_from: Option<i16>,
-    /// Decodes and drops.
+    /// Decodes a message and discards it.
     pub(crate) accepts: fn(&mut Reader<'_>, i16) -> Result<(), DecodeError>,
     pub(crate) decode: Decode,
     pub(crate) default: fn() -> Box<dyn Value>,
@@ -26,10 +26,10 @@ pub(crate) struct Codec {
 
 pub(crate) type Decode = fn(&mut Reader<'_>, i16) -> Result<Box<dyn Value>, DecodeError>;
 
-/// A message of some type.
+/// A message of any type.
 pub(crate) trait Value: fmt::Debug {
     fn encode(&self, version: i16) -> Result<Vec<u8>, EncodeError>;
-    /// Whether decoding `bytes` gives this value.
+    /// Whether decoding `bytes` yields this value.
     fn is_read_from(&self, bytes: &[u8], version: i16) -> bool;
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn request(key: i16) -> Option<&'static Codec> {
     MESSAGES.iter().find(|codec| codec.key == Some(key) && codec.name.ends_with("Request"))
 }
 
-/// Reads a frame as a broker does: header, then the message in the version the header names.
+/// Decodes a frame as a broker does: the header, then the message in the version that the header specifies.
 pub(crate) fn decode_request(frame: &[u8]) {
     let mut r = Reader::new(frame);
     let Ok(head) = protocol::frame::RequestHead::decode(&mut r) else { return };

@@ -1,10 +1,11 @@
-//! Compares a decoded message with Kafka's JSON form of it, by way of its `Debug` form, which names every field.
+//! Compares a decoded message with Kafka's JSON form of it, by parsing its `Debug` output, which names every
+//! field.
 
 #![allow(clippy::unwrap_used, reason = "part of tests")]
 
 use serde_json::Value as Json;
 
-/// A value as `{:?}` shows it.
+/// A value parsed from `{:?}` output.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Shown {
     /// Numbers, booleans, uuids, `None`.
@@ -19,11 +20,12 @@ impl Shown {
     pub(crate) fn parse(text: &str) -> Self {
         let mut parser = Parser { rest: text };
         let shown = parser.value();
-        assert_eq!(parser.rest, "", "left over of {text}");
+        assert_eq!(parser.rest, "", "unparsed remainder of {text}");
         shown
     }
 
-    /// Says where this and Kafka's view part. Fields that the JSON form leaves out are not compared.
+    /// Returns an error that locates the first difference from Kafka's JSON. Fields absent from the JSON are
+    /// not compared.
     pub(crate) fn compare(&self, json: &Json, place: &str) -> Result<(), String> {
         let differ = || Err(format!("{place}: {self:?} is not {json}"));
         match (self, json) {
@@ -53,7 +55,7 @@ fn compare_field(fields: &[(String, Shown)], key: &str, json: &Json, place: &str
     let place = format!("{place}.{key}");
     match (find(key), key.strip_suffix("SizeInBytes").and_then(find)) {
         (Some(field), _) => field.compare(json, &place),
-        // Records appear as their size.
+        // The JSON form has only the size of a records field.
         (None, Some(Shown::Bytes(bytes))) if json.as_u64() == Some(bytes.len() as u64) => Ok(()),
         _ => Err(format!("{place}: no such field")),
     }
@@ -124,7 +126,7 @@ impl Parser<'_> {
         elements
     }
 
-    /// The inside of a string or byte string, up to the quote that ends it.
+    /// Parses the content of a string or byte string, up to its closing quote.
     fn quoted(&mut self) -> Vec<u8> {
         let mut out = Vec::new();
         loop {

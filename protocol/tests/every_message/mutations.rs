@@ -1,8 +1,8 @@
-//! Messages that went wrong on the way, in reproducible ways.
+//! Reproducible random corruption of encoded messages.
 
 #![allow(dead_code, reason = "shared by several test binaries")]
 
-/// A stream of numbers from a seed (xorshift64*).
+/// A seeded random number generator (xorshift64*).
 pub(crate) struct Dice(u64);
 
 impl Dice {
@@ -22,7 +22,7 @@ impl Dice {
     }
 }
 
-/// Numbers that decoders get wrong: lengths at the edges, as classic and as compact ones.
+/// Edge-case lengths that decoders tend to mishandle, in classic and compact encoding.
 const EDGES: &[&[u8]] = &[
     &[0x7f, 0xff, 0xff, 0xff],
     &[0xff, 0xff, 0xff, 0xff],
@@ -40,7 +40,7 @@ const EDGES: &[&[u8]] = &[
     &[0x01],
 ];
 
-/// Changes one to four things.
+/// Applies one to four random mutations.
 pub(crate) fn mutate(bytes: &mut Vec<u8>, dice: &mut Dice) {
     for _ in 0..1 + dice.below(4) {
         let at = dice.below(bytes.len());
@@ -52,7 +52,7 @@ pub(crate) fn mutate(bytes: &mut Vec<u8>, dice: &mut Dice) {
             3 => bytes.insert(at, dice.next() as u8),
             4 => drop(bytes.remove(at)),
             5 => {
-                // A stretch of the message a second time.
+                // Duplicate a range of the message.
                 let end = (at + 1 + dice.below(16)).min(bytes.len());
                 let stretch = bytes[at..end].to_vec();
                 bytes.splice(at..at, stretch);

@@ -1,4 +1,4 @@
-//! Bytes that Apache Kafka 4.4 wrote, with what they mean.
+//! Test vectors: messages encoded by Apache Kafka 4.4, with their decoded values.
 
 #![allow(clippy::unwrap_used, dead_code, reason = "shared by several test binaries")]
 
@@ -10,16 +10,17 @@ pub(crate) struct Vector {
     pub(crate) version: i16,
     pub(crate) variant: String,
     pub(crate) bytes: Vec<u8>,
-    /// Kafka's own JSON form, where it is kept.
+    /// Kafka's own JSON form, if it was recorded.
     pub(crate) json: Option<serde_json::Value>,
 }
 
-/// The representative part that is checked in: the oldest and the newest version of every message.
+/// The checked-in subset: the oldest and the newest version of every message.
 pub(crate) fn checked_in() -> Vec<Vector> {
     include_str!("../golden/vectors.tsv").lines().skip(1).map(|line| vector(line, [0, 1, 2, 3, 4])).collect()
 }
 
-/// All vectors, where the facts of Kafka are at hand: in the folder that MILLSTREAM_KAFKA_FACTS names, or beside the workspace.
+/// Returns all vectors, if the data recorded from Kafka is in the directory in `MILLSTREAM_KAFKA_FACTS` or
+/// next to the workspace.
 pub(crate) fn all() -> Option<Vec<Vector>> {
     let beside = || PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/kafka"));
     let facts = std::env::var_os("MILLSTREAM_KAFKA_FACTS").map_or_else(beside, PathBuf::from);

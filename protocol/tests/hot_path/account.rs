@@ -1,4 +1,4 @@
-//! The system's allocator, with an account of what each thread holds and how often it asked.
+//! The system allocator, with per-thread accounting of allocated bytes and allocation counts.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -15,7 +15,7 @@ thread_local! {
 }
 
 fn account(bytes: isize) {
-    // A thread on its way out has no account any more.
+    // An exiting thread's counters may already be destroyed.
     let _ = HELD.try_with(|held| {
         held.set(held.get() + bytes);
         PEAK.with(|peak| peak.set(peak.get().max(held.get())));
@@ -26,8 +26,8 @@ fn account(bytes: isize) {
     });
 }
 
-// SAFETY: every call is passed on unchanged; the account itself allocates nothing.
-#[expect(unsafe_code, reason = "an allocator cannot be written without")]
+// SAFETY: every call is forwarded unchanged, and the accounting does not allocate.
+#[expect(unsafe_code, reason = "GlobalAlloc is an unsafe trait")]
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         account(layout.size() as isize);
@@ -44,10 +44,10 @@ unsafe impl GlobalAlloc for Counting {
 static ALLOCATOR: Counting = Counting;
 
 pub(crate) struct Cost {
-    /// The most that was held at once, beyond what was held before.
-    #[allow(dead_code, reason = "not every test binary asks for both")]
+    /// Peak allocated bytes, above the level at the start.
+    #[allow(dead_code, reason = "not every test binary uses both fields")]
     pub(crate) peak: usize,
-    #[allow(dead_code, reason = "not every test binary asks for both")]
+    #[allow(dead_code, reason = "not every test binary uses both fields")]
     pub(crate) allocations: usize,
 }
 
@@ -58,8 +58,8 @@ pub(crate) fn cost_of<T>(work: impl FnOnce() -> T) -> (T, Cost) {
     (result, Cost { peak: (PEAK.get() - held) as usize, allocations: COUNT.get() - count })
 }
 
-/// How often all other threads allocate while `work` runs on this one.
-#[allow(dead_code, reason = "only for tests of a whole broker")]
+/// Counts the allocations of all other threads while `work` runs on this one.
+#[allow(dead_code, reason = "only used by broker tests")]
 pub(crate) fn allocations_of_others(work: impl FnOnce()) -> usize {
     let before = ALL_THREADS_COUNT.load(Ordering::Relaxed);
     let ((), own) = cost_of(work);

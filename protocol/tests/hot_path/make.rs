@@ -23,7 +23,7 @@ impl Dice {
     }
 
     fn text(&mut self) -> String {
-        // Now and then longer than one byte of a compact length can say.
+        // Sometimes long enough to need a multi-byte compact length.
         let longest = if self.one_in(20) { 300 } else { 12 };
         let len = self.below(longest);
         (0..len).map(|_| char::from(b'a' + self.below(26) as u8)).collect()

@@ -1,4 +1,5 @@
-//! Produce and Fetch said twice: by the generated messages, which are compared with Kafka's own bytes elsewhere, and by hand.
+//! Converts between the hand-written Produce and Fetch codecs and the generated messages, which other tests
+//! compare with Kafka's own bytes.
 
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
@@ -19,7 +20,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// All that the view says, as the generated message.
+/// Converts the view to the generated message.
 pub(crate) fn produce_request(view: &ProduceRequestView<'_>, body: &[u8]) -> ProduceRequest {
     let body = Bytes::copy_from_slice(body);
     let topic_data = view.topics().map(|topic| produce_request::TopicProduceData {
@@ -192,7 +193,8 @@ pub(crate) fn write_produce_response(
     writer.finish(response.throttle_time_ms, &endpoints)
 }
 
-/// The slices of a frame that says `response`, with the records of every partition in pieces of at most `piece_bytes`.
+/// Encodes `response` as the slices of a frame, with each partition's records split into pieces of at most
+/// `piece_bytes`.
 pub(crate) fn gather_fetch_response(
     writer: &mut FetchResponseWriter,
     response: &FetchResponse,
@@ -252,7 +254,7 @@ fn fetch_partition(
         snapshot_id: (*snapshot != Default::default())
             .then_some(SnapshotId { end_offset: snapshot.end_offset, epoch: snapshot.epoch }),
     };
-    let mut records = partition.records.clone().expect("a broker never answers with null records");
+    let mut records = partition.records.clone().expect("a broker never responds with null records");
     let pieces = std::iter::from_fn(move || {
         (!records.is_empty()).then(|| records.split_to(records.len().min(piece_bytes)))
     });

@@ -1,4 +1,4 @@
-//! What is known of one partition. These types are the file's format: a change needs a new
+//! The catalogue entry of one partition. These types define the file format, so any change needs a new
 //! [`CATALOGUE_VERSION`](crate::format::CATALOGUE_VERSION).
 
 use rkyv::{Archive, Deserialize, Serialize};
@@ -16,31 +16,31 @@ pub struct Entry {
     pub topic_id: [u8; 16],
     pub log_start_offset: i64,
     pub recovery: RecoveryPoint,
-    /// Closed in order: nothing lies beyond the recovery point.
+    /// The log was closed cleanly and has no data beyond the recovery point.
     pub is_clean: bool,
-    /// By base offset; the last is the active one. None: nothing was ever appended.
+    /// Sorted by base offset; the last is the active segment. Empty if nothing was ever appended.
     pub segments: Vec<Segment>,
-    /// Of the active segment's file, which may be allocated ahead.
+    /// Length of the active segment's file, including preallocated space.
     pub physical_bytes: u64,
     pub epochs: Vec<Epoch>,
-    /// As of the recovery point, so that nothing below it has to be read.
+    /// Producer state at the recovery point, so that recovery need not read anything below it.
     pub producers: Vec<ProducerState>,
 }
 
-/// Up to here the log is on stable storage and described by the rest of the entry.
+/// The point up to which the log is on stable storage and described by the rest of the entry.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryPoint {
     pub offset: i64,
-    /// In the active segment.
+    /// Byte position in the active segment.
     pub position: u32,
-    /// The largest in the active segment below the position; -1 if there is none.
+    /// The largest timestamp in the active segment below `position`, or -1 if there is none.
     pub max_timestamp: i64,
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Segment {
     pub base_offset: i64,
-    /// Of batches, without what is allocated ahead.
+    /// Size of the batches, excluding preallocated space.
     pub bytes: u32,
     /// One past the last offset.
     pub next_offset: i64,
@@ -77,7 +77,8 @@ pub struct SavedBatch {
 }
 
 impl Entry {
-    /// What contradicts itself. The checksum keeps damage out; this keeps our own mistakes out.
+    /// Describes an internal inconsistency, if there is one. The checksum detects corruption; this detects
+    /// our own bugs.
     pub(super) fn contradiction(&self) -> Option<&'static str> {
         let follows = |pair: &[Segment]| pair[0].next_offset <= pair[1].base_offset;
         let is_sound = |segment: &Segment| {
@@ -89,21 +90,21 @@ impl Entry {
         let (first, end) =
             (active.map_or(0, |active| active.base_offset), active.map(|active| active.next_offset));
         if self.partition < 0 || self.topic.is_empty() || self.topic.contains('/') {
-            Some("a name that no partition has")
+            Some("invalid topic name or partition number")
         } else if !self.segments.iter().all(is_sound) || !self.segments.windows(2).all(follows) {
-            Some("segments that do not follow each other")
+            Some("segments are invalid or do not follow each other")
         } else if self.log_start_offset < 0 || end.is_some_and(|end| self.log_start_offset > end) {
-            Some("a log start outside the log")
+            Some("log start offset is outside the log")
         } else if end.is_some_and(|end| !(first..=end).contains(&self.recovery.offset)) {
-            Some("a recovery point outside the active segment")
+            Some("recovery point is outside the active segment")
         } else if self.recovery.position > active.map_or(0, |active| active.bytes) {
-            Some("a recovery position beyond the active segment")
+            Some("recovery position is beyond the end of the active segment")
         } else {
             None
         }
     }
 
-    /// Its segments as [`crate::log::Log::segments`] would tell them.
+    /// The segments, as [`crate::log::Log::segments`] would return them.
     pub fn segment_infos(&self) -> impl Iterator<Item = SegmentInfo> {
         let last = self.segments.len().saturating_sub(1);
         self.segments.iter().enumerate().map(move |(at, segment)| SegmentInfo {
@@ -115,7 +116,7 @@ impl Entry {
         })
     }
 
-    /// What its log would say to whoever decides about compaction.
+    /// The compaction summary that the log would return if it were open.
     pub fn compaction_facts(&self) -> Facts {
         let undecided = self.producers.iter().filter_map(|producer| producer.transaction_start).min();
         Facts {

@@ -1,4 +1,4 @@
-//! The file: a header, then one frame per partition, each with a checksum of its own.
+//! The catalogue file format: a header, then one frame per partition, each with its own checksum.
 //!
 //! ```text
 //! header   magic 8, version 4, checksum 4 (of the 64 bytes that follow), core 4, flags 4, sequence 8, directory id 16,
@@ -15,8 +15,8 @@ use rkyv::util::AlignedVec;
 use super::entry::{ArchivedEntry, Entry};
 use crate::format::{CATALOGUE_MAGIC, CATALOGUE_VERSION, Damage, number};
 
-/// Proof that nobody, Apache Kafka included, has written to the directory since: what the
-/// clean-shutdown marker and the recovery points looked like when the logs were closed.
+/// Records the clean-shutdown marker and the recovery point checkpoint as they were when the logs were
+/// closed. If both still match, no broker (including Apache Kafka) has written to the directory since.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seal {
     pub broker_epoch: i64,
@@ -26,29 +26,30 @@ pub struct Seal {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
     pub core: u32,
-    /// Larger than that of any file read at start, and growing.
+    /// Increases with each write, starting above that of every file read at startup.
     pub sequence: u64,
     pub directory_id: Uuid,
-    /// None while running.
+    /// `None` while the broker is running.
     pub seal: Option<Seal>,
-    /// Of the metadata log, in the run that wrote the file. 0: not known; so in files of versions that did not note it.
+    /// Leader epoch of the metadata log in the run that wrote the file. 0 if unknown, as in files of versions
+    /// that did not record it.
     pub epoch: i32,
 }
 
-/// One partition's entry as the file holds it.
+/// One partition's entry in its on-disk encoding.
 #[derive(Clone, Debug)]
 pub struct Frame(Vec<u8>);
 
-/// What could be read.
+/// The readable part of a catalogue file.
 #[derive(Debug)]
 pub struct Decoded {
     pub header: Header,
     pub entries: Vec<Entry>,
-    /// Where the rest became unusable, if it did.
+    /// The corruption at which decoding stopped, if any.
     pub damage: Option<Damage>,
 }
 
-/// `millstream-catalogue-3`
+/// A core's file name, such as `millstream-catalogue-3`.
 pub fn file_name(core: u32) -> String {
     format!("{NAME}{core}")
 }
@@ -60,9 +61,9 @@ pub fn parse_file_name(name: &str) -> Option<u32> {
 
 impl Frame {
     pub fn new(entry: &Entry) -> Self {
-        let payload = rkyv::to_bytes::<rancor::Panic>(entry).expect("memory is all it takes");
+        let payload = rkyv::to_bytes::<rancor::Panic>(entry).expect("serializing to memory cannot fail");
         let mut frame = Vec::with_capacity((FRAME_HEADER_BYTES + payload.len()).next_multiple_of(ALIGNMENT));
-        let len = u32::try_from(payload.len()).expect("an entry is far smaller");
+        let len = u32::try_from(payload.len()).expect("an entry's length fits in u32");
         frame.extend(len.to_le_bytes());
         frame.extend([0; FRAME_HEADER_BYTES - 4]);
         frame.extend_from_slice(&payload);
@@ -77,7 +78,7 @@ impl Frame {
     }
 }
 
-/// The header for these frames, which follow it in the file.
+/// Encodes the file header for `frames`, which follow it in the file.
 pub fn encode(header: &Header, frames: &[Frame]) -> Vec<u8> {
     let bytes: usize = frames.iter().map(|frame| frame.0.len()).sum();
     let mut out = Vec::with_capacity(HEADER_BYTES);
@@ -91,7 +92,7 @@ pub fn encode(header: &Header, frames: &[Frame]) -> Vec<u8> {
     let seal = header.seal.unwrap_or(Seal { broker_epoch: -1, recovery_points_crc: 0 });
     out.extend(seal.broker_epoch.to_le_bytes());
     out.extend(seal.recovery_points_crc.to_le_bytes());
-    out.extend(u32::try_from(frames.len()).expect("fewer partitions").to_le_bytes());
+    out.extend(u32::try_from(frames.len()).expect("the partition count fits in u32").to_le_bytes());
     out.extend((bytes as u64).to_le_bytes());
     out.extend(header.epoch.to_le_bytes());
     out.resize(HEADER_BYTES, 0);
@@ -100,11 +101,12 @@ pub fn encode(header: &Header, frames: &[Frame]) -> Vec<u8> {
     out
 }
 
-/// Reads a file. An error: nothing of it can be used. Entries before a damaged one are good.
+/// Decodes a catalogue file. An error means that none of it is usable. Entries before a corrupt frame are
+/// valid.
 pub fn decode(bytes: &[u8], directory_id: Uuid) -> Result<Decoded, Damage> {
     let (header, count, frame_bytes) = decode_header(bytes)?;
     if header.directory_id != directory_id {
-        return Err(Damage::new(32, format!("of directory {}, not {directory_id}", header.directory_id)));
+        return Err(Damage::new(32, format!("catalogue belongs to directory {}, not {directory_id}", header.directory_id)));
     }
     let mut decoded = Decoded { header, entries: Vec::new(), damage: None };
     let mut at = HEADER_BYTES;
@@ -121,7 +123,7 @@ pub fn decode(bytes: &[u8], directory_id: Uuid) -> Result<Decoded, Damage> {
         }
     }
     if decoded.entries.len() as u64 != u64::from(count) || (at - HEADER_BYTES) as u64 != frame_bytes {
-        let found = format!("{} partitions where {count} were announced", decoded.entries.len());
+        let found = format!("found {} partitions, but the header announced {count}", decoded.entries.len());
         decoded.damage = Some(Damage::new(at, found));
     }
     Ok(decoded)
@@ -129,18 +131,18 @@ pub fn decode(bytes: &[u8], directory_id: Uuid) -> Result<Decoded, Damage> {
 
 fn decode_header(bytes: &[u8]) -> Result<(Header, u32, u64), Damage> {
     if bytes.len() < HEADER_BYTES {
-        return Err(Damage::new(bytes.len(), "a catalogue cut short"));
+        return Err(Damage::new(bytes.len(), "catalogue header is truncated"));
     }
     let int = |at| u32::from_le_bytes(number(bytes, at));
     let long = |at| u64::from_le_bytes(number(bytes, at));
     if bytes[..8] != CATALOGUE_MAGIC {
-        return Err(Damage::new(0, "not a catalogue"));
+        return Err(Damage::new(0, "not a catalogue file (wrong magic number)"));
     }
     if int(8) != CATALOGUE_VERSION {
-        return Err(Damage::new(8, format!("catalogue version {}, known is {CATALOGUE_VERSION}", int(8))));
+        return Err(Damage::new(8, format!("unsupported catalogue version {}, expected {CATALOGUE_VERSION}", int(8))));
     }
     if int(12) != crc32c(&bytes[HEADER_CHECKED_FROM..HEADER_BYTES]) {
-        return Err(Damage::new(12, "a header that does not match its checksum"));
+        return Err(Damage::new(12, "catalogue header checksum mismatch"));
     }
     let seal = Seal { broker_epoch: i64::from_le_bytes(number(bytes, 48)), recovery_points_crc: int(56) };
     let header = Header {
@@ -153,20 +155,20 @@ fn decode_header(bytes: &[u8]) -> Result<(Header, u32, u64), Damage> {
     Ok((header, int(60), long(64)))
 }
 
-/// One entry and the bytes it takes.
+/// Decodes one entry and returns it with its encoded length.
 fn decode_frame(bytes: &[u8]) -> Result<(Entry, usize), String> {
     if bytes.len() < FRAME_HEADER_BYTES {
-        return Err("a frame cut short".to_owned());
+        return Err("catalogue frame header is truncated".to_owned());
     }
     let len = u32::from_le_bytes(number(bytes, 0)) as usize;
     let end = FRAME_HEADER_BYTES + len;
     let Some(frame) = bytes.get(..end) else {
-        return Err(format!("a frame of {len} bytes where {} are left", bytes.len() - FRAME_HEADER_BYTES));
+        return Err(format!("catalogue frame needs {len} bytes, but only {} remain", bytes.len() - FRAME_HEADER_BYTES));
     };
     if u32::from_le_bytes(number(bytes, 4)) != frame_crc(frame) {
-        return Err("a frame that does not match its checksum".to_owned());
+        return Err("catalogue frame checksum mismatch".to_owned());
     }
-    // Every reference inside is checked before it is followed.
+    // `rkyv::access` validates every internal reference before it is dereferenced.
     let mut aligned = AlignedVec::<ALIGNMENT>::with_capacity(len);
     aligned.extend_from_slice(&frame[FRAME_HEADER_BYTES..]);
     let archived =
@@ -178,7 +180,8 @@ fn decode_frame(bytes: &[u8]) -> Result<(Entry, usize), String> {
     }
 }
 
-/// Of the length and the payload; what lies between is the checksum's own place.
+/// Checksum of the length and the payload. It skips the header bytes between them, which hold the checksum
+/// itself.
 fn frame_crc(frame: &[u8]) -> u32 {
     crc32c(&frame[FRAME_HEADER_BYTES..]) ^ crc32c(&frame[..4])
 }

@@ -151,14 +151,14 @@ fn file_from_before_somebody_else_ran_is_outdated() {
     for (epoch, since) in [(0, 1), (3, 4)] {
         let known = merged(epoch, since);
         assert_eq!((known.entries.len(), known.outdated, known.seal), (0, vec![file_name(0)], None));
-        assert_eq!((known.cores, known.next_sequence), (vec![0], 9), "its name is used again");
+        assert_eq!((known.cores, known.next_sequence), (vec![0], 9), "the outdated file still counts for cores and sequence");
     }
 }
 
 #[test]
 fn header_of_a_version_without_epochs_is_read_and_the_other_way_round() {
     let bytes = encode(&Header { epoch: 0, ..header(3, 42) }, &[]);
-    assert!(bytes[72..].iter().all(|byte| *byte == 0), "as it was always written");
+    assert!(bytes[72..].iter().all(|byte| *byte == 0), "older versions wrote zeros here");
     assert_eq!(decode(&bytes, DIRECTORY).unwrap().header.epoch, 0);
 }
 
@@ -183,7 +183,7 @@ fn written_files_are_read_back_and_others_are_left_alone() {
     let disk = MemoryDisk::new(5);
     disk.put("millstream-catalogue-07", b"not ours");
     disk.put("millstream-catalogue-9", b"torn");
-    // More than one piece.
+    // Enough entries for more than one write.
     let many: Vec<Entry> = (0..2000).map(|partition| entry("topic", partition, 100)).collect();
     let frames: Vec<Frame> = many.iter().map(Frame::new).collect();
     let known = Executor::new(5)
@@ -219,7 +219,8 @@ fn power_loss_leaves_the_old_or_the_new_catalogue() {
     }
 }
 
-/// Damage that the checksums would catch is hidden from them, so that what lies behind is tried too.
+/// Recomputes the checksum after corrupting a frame, so that the validation behind the checksum is exercised
+/// too.
 #[test]
 fn arbitrary_damage_behind_a_right_checksum_does_no_harm() {
     let clean = Frame::new(&entry("a", 0, 100));

@@ -1,24 +1,24 @@
-//! Which tail is written to its segment next: a full one first, then the oldest. Decides, and does no I/O.
+//! Chooses the next tail to write to its segment: full tails first, then the oldest. Does no I/O.
 
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
 use super::{Limits, Member, Membership};
 
-/// Tails written at each tick because of their age alone. Segment files of a few logs follow their acknowledgements
-/// within two ticks, and many logs cost no more writes than this.
+/// The maximum number of tails written per tick because of age alone. With few logs, segment files catch up
+/// with acknowledgements within two ticks; with many, the extra writes stay bounded.
 const AGED_PER_TICK: usize = 32;
 
-/// What a log holds in memory for its segments.
+/// The size of a log's tails.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct TailSize {
-    /// Durable in the commit log alone.
+    /// Bytes that are durable only in the commit log.
     pub(crate) unwritten_bytes: usize,
     pub(crate) memory_bytes: usize,
     pub(crate) is_being_written: bool,
 }
 
-/// A log's place in the backlog.
+/// A log's entry in the backlog.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Entry {
     key: Option<Key>,
@@ -28,7 +28,7 @@ pub(super) struct Entry {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     can_grow: bool,
-    /// Rises with the time at which a tail began.
+    /// Increases with the time at which the tail was started.
     ticket: u64,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct Backlog {
     /// `next_ticket` at the last two ticks, the earlier one first.
     ticks: [u64; 2],
     aged_left: usize,
-    /// A write failed: no more before the next tick.
+    /// Set after a write fails. No further write starts before the next tick.
     pub(super) is_paused: bool,
     pub(super) is_running: bool,
 }
@@ -70,11 +70,12 @@ impl Backlog {
     pub(super) fn track(&mut self, membership: &Membership, size: TailSize, was_written: bool) {
         let before = membership.backlog.get();
         self.memory_bytes = self.memory_bytes + size.memory_bytes - before.memory_bytes;
-        // Whoever writes it reports again afterwards.
+        // A tail that is being written leaves the queue; its writer reports the size again afterwards.
         let key = (size.unwritten_bytes > 0 && !size.is_being_written).then(|| {
             let ticket = before.key.filter(|_| !was_written).map_or(self.next_ticket, |key| key.ticket);
             self.next_ticket = self.next_ticket.max(ticket + 1);
-            // A little early, so that what arrives until the write begins still fits in its buffer.
+            // Count the tail as full slightly early, so that batches arriving before the write starts still
+            // fit in its buffer.
             Key { can_grow: size.unwritten_bytes < self.limits.segment_write_bytes / 8 * 7, ticket }
         });
         if key != before.key {
@@ -92,7 +93,7 @@ impl Backlog {
 
     pub(super) fn has_due(&self) -> bool {
         let Some((first, _)) = self.queue.first_key_value().filter(|_| !self.is_paused) else { return false };
-        // The last quarter of the budget is for what arrives while writes are in flight.
+        // The last quarter of the budget is reserved for batches that arrive while writes are in flight.
         let is_short = self.memory_bytes > self.limits.unwritten_bytes / 4 * 3;
         !first.can_grow || is_short || (self.aged_left > 0 && first.ticket < self.ticks[0])
     }

@@ -1,18 +1,20 @@
-//! The format of a commit log: a head, then regions of equal size; in a region groups, each written at once; in a
-//! group one frame per log.
+//! The commit log's file format: a header, then regions of equal size. A region holds groups, each written
+//! with one write. A group holds one frame per log.
 //!
 //! ```text
-//! head   magic 8, version 4, checksum 4 (of all that follows), salt 8, bytes of a region 8, first live generation 8,
-//!        padding to a whole block
+//! header magic 8, version 4, checksum 4 (of all that follows), salt 8, region size 8, first live generation 8,
+//!        padding to the block size
 //! group  magic 8, version 4, checksum 4 (of the salt and all that follows, without padding), generation 8,
-//!        sequence 4, bytes of all frames 4, frames, padding to a whole block
-//! frame  topic id 16, partition 4, bytes 4, follows 8 (the log's end before them), whole batches as in the log
+//!        sequence 4, bytes of all frames 4, frames, padding to the block size
+//! frame  topic id 16, partition 4, bytes 4, follows 8 (the log's previous end offset), batches as stored in the log
 //! ```
-//! All numbers are little-endian. The salt is a random number that no client knows, so nothing that one sends can
-//! pass for a group. Each use of a region has the next generation, and each group the next sequence. Behind the
-//! last group of a region are zeros, or groups of a generation that is no longer live.
+//! All numbers are little-endian. The salt is a random number unknown to clients, so no produced data can be
+//! mistaken for a group. Each use of a region gets the next generation, and each group the next sequence
+//! number. The last group of a region is followed by zeros or by groups of a generation that is no longer
+//! live.
 //!
-//! In version 1 the head ends with the salt, there are two regions, and sequences begin at 0 in each.
+//! In version 1 the header ends with the salt, there are two regions, and sequence numbers start at 0 in
+//! each.
 
 use bytes::Bytes;
 use protocol::crc32c::crc32c;
@@ -34,17 +36,18 @@ const FILE_HEAD_V1_BYTES: usize = 24;
 pub struct Frame {
     pub topic_id: Uuid,
     pub partition: i32,
-    /// The log's end before them. What earlier frames have behind it was taken back.
+    /// The log's end offset before these batches. Anything that earlier frames hold beyond this offset is
+    /// revoked.
     pub follows: i64,
-    /// None: only to say that.
+    /// The batches. Empty in a frame that only revokes.
     pub bytes: Bytes,
 }
 
 impl Frame {
-    /// Keeps the batches that begin before `end_offset`.
+    /// Keeps only the batches that start before `end_offset`.
     fn cut_at(&mut self, end_offset: i64) {
         let mut bytes = 0;
-        // What is no batch stays, for somebody to say so.
+        // Unparsable bytes are kept, so that replay reports them.
         let goes_from_there = entries(&self.bytes).map_while(Result::ok).any(|entry| {
             let goes = entry.batch().base_offset() >= end_offset;
             bytes += if goes { 0 } else { entry.stored().len() };
@@ -56,8 +59,7 @@ impl Frame {
     }
 }
 
-/// Of one log's frames, in the order in which they were written, what counts: without what was taken back or truncated after it had
-/// been written.
+/// Given one log's frames in write order, removes the batches that were later rolled back or truncated.
 pub(crate) fn without_revoked(mut frames: Vec<Frame>) -> Vec<Frame> {
     let mut end_offset = i64::MAX;
     frames.reverse();
@@ -75,16 +77,16 @@ pub(crate) struct FrameHead {
     pub(crate) topic_id: Uuid,
     pub(crate) partition: i32,
     pub(crate) follows: i64,
-    /// Of its batches.
+    /// Total size of the frame's batches.
     pub(crate) bytes: usize,
 }
 
-/// Frames on their way into one write.
+/// Collects the frames of the next group.
 #[derive(Default)]
 pub(super) struct GroupBuilder {
-    /// With space for the group's head in front.
+    /// Starts with space for the group header.
     buffer: Option<Buffer>,
-    /// Of the last group: the next one is likely to be as large.
+    /// Size of the previous group, as an estimate for the next one.
     last_bytes: usize,
 }
 
@@ -97,12 +99,12 @@ impl GroupBuilder {
         self.buffer.as_ref().map_or(GROUP_HEAD_BYTES, Buffer::len)
     }
 
-    /// Of the group in the file.
+    /// The group's size in the file, including padding.
     pub(super) fn bytes(&self) -> usize {
         self.len().next_multiple_of(BLOCK_BYTES)
     }
 
-    /// The same with one more frame.
+    /// The group's size in the file if `frame` were added.
     pub(super) fn bytes_with(&self, frame: FrameHead) -> usize {
         (self.len() + FRAME_HEAD_BYTES + frame.bytes).next_multiple_of(BLOCK_BYTES)
     }
@@ -119,24 +121,24 @@ impl GroupBuilder {
             larger.extend(self.buffer.as_ref().map_or(&[0; GROUP_HEAD_BYTES], Buffer::as_ref));
             self.buffer = Some(larger);
         }
-        let buffer = self.buffer.as_mut().expect("just made");
+        let buffer = self.buffer.as_mut().expect("the buffer was just allocated");
         buffer.extend(&head.topic_id.0);
         buffer.extend(&head.partition.to_le_bytes());
-        buffer.extend(&u32::try_from(head.bytes).expect("a group is small").to_le_bytes());
+        buffer.extend(&u32::try_from(head.bytes).expect("a frame's length fits in u32").to_le_bytes());
         buffer.extend(&head.follows.to_le_bytes());
         batches.for_each(|batch| buffer.extend(batch));
-        assert_eq!(buffer.len(), end, "a frame is as long as its head says");
+        assert_eq!(buffer.len(), end, "frame length must match its header");
     }
 
-    /// The group in whole blocks. The builder is empty again.
+    /// Returns the encoded group, padded to the block size, and resets the builder.
     pub(super) fn finish(&mut self, salt: u64, generation: u64, sequence: u32) -> Bytes {
-        let mut buffer = self.buffer.take().expect("a group has a frame");
+        let mut buffer = self.buffer.take().expect("a group has at least one frame");
         let (head, frames) = buffer.as_mut().split_at_mut(GROUP_HEAD_BYTES);
         head[..8].copy_from_slice(&COMMIT_LOG_MAGIC);
         head[8..12].copy_from_slice(&COMMIT_LOG_VERSION.to_le_bytes());
         head[16..24].copy_from_slice(&generation.to_le_bytes());
         head[24..28].copy_from_slice(&sequence.to_le_bytes());
-        head[28..].copy_from_slice(&u32::try_from(frames.len()).expect("a group is small").to_le_bytes());
+        head[28..].copy_from_slice(&u32::try_from(frames.len()).expect("a group's length fits in u32").to_le_bytes());
         let checksum = checksum(salt, &head[16..], frames);
         head[12..16].copy_from_slice(&checksum.to_le_bytes());
         buffer.pad_to_block();
@@ -145,17 +147,17 @@ impl GroupBuilder {
     }
 }
 
-/// A group as it was read.
+/// A group read from the file.
 pub(super) struct Group {
     pub(super) generation: u64,
     pub(super) sequence: u32,
-    /// With its padding.
+    /// Size in the file, including padding.
     pub(super) bytes: usize,
     frames: Bytes,
 }
 
 impl Group {
-    /// The group that begins at `position`; None if none does, or not all of it is there.
+    /// Parses the group at `position`. Returns `None` if there is no complete, valid group.
     pub(super) fn parse(salt: u64, bytes: &Bytes, position: usize) -> Option<Self> {
         let rest = bytes.get(position..)?;
         let head = rest.get(..GROUP_HEAD_BYTES)?;
@@ -175,13 +177,13 @@ impl Group {
         })
     }
 
-    /// The generation in a group's head at `position`, whether or not the group is whole.
+    /// The generation in the group header at `position`, even if the group is torn.
     pub(super) fn claimed_generation(bytes: &[u8], position: usize) -> Option<u64> {
         let head = bytes.get(position..position + GROUP_HEAD_BYTES)?;
         (head[..8] == COMMIT_LOG_MAGIC).then(|| u64::from_le_bytes(number(head, 16)))
     }
 
-    /// Ends early only if a writer was wrong: the checksum has been compared.
+    /// Iterates over the frames. The checksum was verified, so only a bug in the writer can end this early.
     pub(super) fn frames(&self) -> impl Iterator<Item = Frame> + use<> {
         let mut rest = self.frames.clone();
         std::iter::from_fn(move || {
@@ -199,7 +201,7 @@ impl Group {
 }
 
 fn checksum(salt: u64, head: &[u8], frames: &[u8]) -> u32 {
-    // The frames are many times as long: their checksum, and then one over it and the rest.
+    // Checksum the much longer frames in place, then checksum the result together with the salt and header.
     let mut all = [0; 8 + GROUP_HEAD_BYTES - 16 + 4];
     all[..8].copy_from_slice(&salt.to_le_bytes());
     all[8..8 + head.len()].copy_from_slice(head);
@@ -207,7 +209,7 @@ fn checksum(salt: u64, head: &[u8], frames: &[u8]) -> u32 {
     crc32c(&all)
 }
 
-/// Within one sector, so that it is replaced atomically.
+/// The file header. It fits in one sector, so it is overwritten atomically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FileHead {
     pub(super) salt: u64,
@@ -230,7 +232,7 @@ impl FileHead {
         (bytes == head.encode() && region_bytes >= BLOCK_BYTES as u64).then_some(head)
     }
 
-    /// The salt, if this is a head of version 1.
+    /// Returns the salt if `bytes` is a version 1 header.
     pub(super) fn parse_v1(bytes: &[u8]) -> Option<u64> {
         let bytes = bytes.get(..FILE_HEAD_V1_BYTES)?;
         (bytes == sealed(1, &bytes[16..])).then(|| u64::from_le_bytes(number(bytes, 16)))
@@ -294,6 +296,6 @@ mod tests {
             assert!(Group::parse(SALT, &Bytes::from(changed), 0).is_none(), "bit {} of byte {at}", at % 8);
             assert!(Group::parse(SALT, &whole.slice(..at), 0).is_none(), "{at} bytes");
         }
-        assert!(Group::parse(SALT + 1, &whole, 0).is_none(), "of another file");
+        assert!(Group::parse(SALT + 1, &whole, 0).is_none(), "the salt of another file must not match");
     }
 }

@@ -1,4 +1,4 @@
-//! What commit logs of earlier runs hold.
+//! Reads commit logs left over from earlier runs.
 
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -13,18 +13,18 @@ const NAME: &str = "millstream-commit-";
 const READ_BYTES_MAX: u64 = 8 << 20;
 const REGIONS_AT_ONCE: usize = 4;
 
-/// The frames of one file, in the order in which they were written.
+/// The frames of one commit log file, in write order.
 #[derive(Debug, Default)]
 pub struct Left {
     pub frames: Vec<Frame>,
 }
 
-/// `millstream-commit-3-17`: of core 3, the 17th.
+/// A commit log's file name. `millstream-commit-3-17` is commit log number 17, written by core 3.
 pub fn file_name(core: u32, number: u64) -> String {
     format!("{NAME}{core}-{number}")
 }
 
-/// The core and the number.
+/// Returns the core and the commit log number.
 pub fn parse_file_name(name: &str) -> Option<(u32, u64)> {
     let (core, number) = name.strip_prefix(NAME)?.split_once('-')?;
     let (core, number) = (core.parse().ok()?, number.parse().ok()?);
@@ -32,7 +32,7 @@ pub fn parse_file_name(name: &str) -> Option<(u32, u64)> {
 }
 
 impl Left {
-    /// Reads a file. Fails if the medium does, or if something in the middle of it is not what was written.
+    /// Reads a commit log file. Fails on an I/O error, or if data before the last group is corrupt.
     pub async fn read(disk: &dyn Disk, name: &str) -> Result<Self, Error> {
         let file = disk.open(name, Mode::Direct).await.map_err(|error| Error::opening(name, error))?;
         let len = file.len().await.map_err(|error| Error::io(name, error))?;
@@ -43,10 +43,10 @@ impl Left {
         } else if let Some(salt) = FileHead::parse_v1(&head) {
             reader.halves(salt).await?
         } else if head.iter().all(|byte| *byte == 0) {
-            // Its creation was interrupted: nothing was ever acknowledged by it.
+            // The file's creation was interrupted, so it holds no acknowledged data.
             Vec::new()
         } else {
-            return Err(reader.corrupt(0, "no commit log"));
+            return Err(reader.corrupt(0, "not a commit log (invalid file header)"));
         };
         Ok(Self {
             frames: regions.iter().flat_map(|region| &region.groups).flat_map(Group::frames).collect(),
@@ -60,14 +60,15 @@ struct Reader<'a> {
     len: u64,
 }
 
-/// One region, as far as its groups are whole.
+/// The valid groups at the start of one region.
 struct Region {
     position: u64,
-    /// Of one generation, with consecutive sequences.
+    /// All of one generation, with consecutive sequence numbers.
     groups: Vec<Group>,
-    /// The generation of a group further behind, which was written after one that is not whole.
+    /// The generation of a valid group found after an invalid one, which shows that the invalid one was not
+    /// the last write.
     stray: Option<u64>,
-    /// The generation of a live group behind them that is not whole.
+    /// The generation of a torn live group directly after `groups`.
     torn: Option<u64>,
 }
 
@@ -91,17 +92,18 @@ impl Reader<'_> {
     }
 
     fn gap_after(&self, region: &Region) -> Error {
-        self.corrupt(region.end(), "an acknowledged write lies behind one that is not whole")
+        self.corrupt(region.end(), "a corrupt commit log write is followed by an acknowledged one")
     }
 
-    /// In the order in which they were written.
+    /// Reads the live regions, in write order.
     async fn live_regions(&self, head: FileHead) -> Result<Vec<Region>, Error> {
         let count = self.len.saturating_sub(BLOCK_BYTES as u64).div_ceil(head.region_bytes);
         let reads = stream::iter(0..count).map(|index| self.region(head, index));
         let mut regions: Vec<Region> = reads.buffered(REGIONS_AT_ONCE).try_collect().await?;
         regions.sort_by_key(Region::generation);
-        // A torn group is the last of all, or was written again. A gap without one is no corruption: a copy of a
-        // running broker has regions of different moments, and each log reports what it then lacks.
+        // A torn group must be the very last one, or have been rewritten. A gap without a torn group is not
+        // corruption: a file copied from a running broker has regions from different moments, and each log
+        // then reports the offsets it is missing.
         let is_corrupt = |region: &&Region| {
             let Some(torn) = region.torn else { return region.stray.is_some() };
             let next = regions.iter().find(|next| next.generation().is_some_and(|next| next > torn));
@@ -116,13 +118,14 @@ impl Reader<'_> {
     async fn region(&self, head: FileHead, index: u64) -> Result<Region, Error> {
         let position = region_position(index, head.region_bytes);
         let is_live = |group: &Group| group.generation >= head.first_generation;
-        // Most groups are small, and a reclaimed region need not be read further.
+        // Read only the start first: most groups are small, and a reclaimed region need not be read further.
         let start = self.read(position, head.region_bytes.min(GROUP_BYTES_MAX as u64 / 16)).await?;
         let mut region = Region { position, groups: Vec::new(), stray: None, torn: None };
         if Group::parse(head.salt, &start, 0).is_none_or(|first| is_live(&first)) {
             let bytes = self.read(position, head.region_bytes).await?;
             region.groups = whole_groups(head.salt, &bytes, is_live);
-            // In a copy the head may be older than the region, and still count what that has overwritten.
+            // In a copied file the header may be older than the region, and still count overwritten
+            // generations as live.
             let oldest = region.generation().unwrap_or(head.first_generation);
             region.find_stray(head.salt, &bytes, |group| group.generation >= oldest);
             let claimed = Group::claimed_generation(&bytes, (region.end() - position) as usize);
@@ -131,7 +134,7 @@ impl Reader<'_> {
         Ok(region)
     }
 
-    /// Version 1 has two regions, and does not record when one is reclaimed.
+    /// Reads a version 1 file, which has two regions and does not record when one is reclaimed.
     async fn halves(&self, salt: u64) -> Result<Vec<Region>, Error> {
         let half_bytes = self.len.saturating_sub(BLOCK_BYTES as u64) / 2;
         let mut halves = Vec::new();
@@ -147,7 +150,8 @@ impl Reader<'_> {
         }
         for at in [0, 1] {
             let Some(stray) = halves[at].stray else { continue };
-            // A torn first group of a half that was being reused has spoiled some that were there before.
+            // When a half is reused, a torn first group can destroy some old groups and leave later ones
+            // intact.
             let was_being_reused = halves[at].end() - halves[at].position < GROUP_BYTES_MAX as u64
                 && halves[1 - at].generation().is_some_and(|other| other > stray);
             if !was_being_reused {
@@ -160,7 +164,7 @@ impl Reader<'_> {
     }
 }
 
-/// The groups at the start of a region, if the first one counts.
+/// Parses the consecutive valid groups at the start of a region, provided that the first one is live.
 fn whole_groups(salt: u64, bytes: &Bytes, counts: impl Fn(&Group) -> bool) -> Vec<Group> {
     let (mut groups, mut position) = (Vec::<Group>::new(), 0);
     while let Some(group) = Group::parse(salt, bytes, position) {
@@ -181,7 +185,7 @@ impl Region {
         self.groups.first().map(|first| first.generation)
     }
 
-    /// Where its whole groups end.
+    /// The file position after the region's last valid group.
     fn end(&self) -> u64 {
         self.position + self.groups.iter().map(|group| group.bytes as u64).sum::<u64>()
     }
@@ -194,7 +198,8 @@ impl Region {
 
     fn follows(&self, before: &Self) -> bool {
         let (Some(last), Some(first)) = (before.groups.last(), self.groups.first()) else { return false };
-        // A write that failed for lack of space may be whole all the same, and its sequence was used again.
+        // A write that failed for lack of space may still be intact on disk, and its sequence number was then
+        // reused.
         first.generation == last.generation + 1 && first.sequence.wrapping_sub(last.sequence) <= 1
     }
 }

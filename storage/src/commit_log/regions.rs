@@ -1,5 +1,5 @@
-//! The regions of a commit log's file: where the next group goes, and when the file grows or its oldest region is
-//! reclaimed. Decides, and does no I/O.
+//! Manages the regions of a commit log file: where the next group goes, and when to grow the file or reclaim
+//! its oldest region. Does no I/O.
 
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
@@ -9,24 +9,26 @@ use crate::disk::BLOCK_BYTES;
 
 const BLOCK: u64 = BLOCK_BYTES as u64;
 const REGION_BYTES_MAX: u64 = 8 << 20;
-/// Reclaiming costs an fsync for each log. With more logs than this the file grows first, to do that less often.
+/// Reclaiming a region costs one fsync per log. If a region has more logs than this, the file grows first, so
+/// that it is reclaimed less often.
 const FEW_MEMBERS: usize = 16;
-/// Left for revocations when no region is free: a truncation cannot do without the commit log.
+/// Space reserved for revocations when no region is free, because a truncation has to be recorded in the
+/// commit log.
 const RESERVE_BYTES_MAX: u64 = 16 * BLOCK;
 
 pub(super) struct Regions {
     region_bytes: u64,
     count_max: usize,
-    /// Oldest first, with consecutive generations. The last one takes the groups.
+    /// Oldest first, with consecutive generations. New groups go into the last one.
     live: VecDeque<Region>,
-    /// Indexes in the file.
+    /// Indexes of the free regions in the file.
     free: Vec<u64>,
     next_generation: u64,
-    /// A group found no space, so reclaiming does not keep up.
+    /// A group found no space, which shows that reclaiming does not keep up.
     has_overflowed: bool,
 }
 
-/// A log with batches in a region, and where the last of those ends.
+/// A log with batches in a region, and the end offset of its last batch there.
 pub(super) type Participant = (Weak<dyn Member>, i64);
 
 struct Region {
@@ -36,7 +38,7 @@ struct Region {
     members: Vec<Participant>,
 }
 
-/// The last region that a log has batches in, and its place among the members.
+/// The last region in which a log has batches, and the log's index in that region's `members`.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Registration {
     generation: u64,
@@ -78,27 +80,28 @@ impl Regions {
         self.live.len() + self.free.len()
     }
 
-    /// Where the last region ends.
+    /// The file position at which the last region ends.
     pub(super) fn end(&self) -> u64 {
         region_position(self.count() as u64, self.region_bytes)
     }
 
-    /// The file has one more region.
+    /// Records that the file has grown by one region.
     pub(super) fn add(&mut self) {
         self.free.push(self.count() as u64);
         self.has_overflowed = false;
     }
 
-    /// Whether the current region has space for a group of so many bytes.
+    /// Whether the current region has space for a group of `bytes`.
     pub(super) fn fits(&self, bytes: u64, is_revocation: bool) -> bool {
         let keeps_reserve = self.free.is_empty() && !is_revocation;
         let reserve = if keeps_reserve { RESERVE_BYTES_MAX.min(self.region_bytes / 2) } else { 0 };
         self.live.back().is_some_and(|region| region.used_bytes + bytes + reserve <= self.region_bytes)
     }
 
-    /// Goes on in a free region, for a group that does not fit in the current one. False if that does not help.
+    /// Switches to a free region for a group that does not fit in the current one. Returns false if no region
+    /// is free or switching would not help.
     pub(super) fn advance(&mut self, bytes: u64) -> bool {
-        // Recovery expects a group in each region but the last.
+        // Recovery expects at least one group in every region but the last.
         if bytes > self.region_bytes || self.live.back().is_some_and(|region| region.used_bytes == 0) {
             return false;
         }
@@ -113,24 +116,24 @@ impl Regions {
     }
 
     pub(super) fn allocate(&mut self, bytes: u64) -> Slot {
-        let region = self.live.back_mut().expect("a group is staged where there is space");
+        let region = self.live.back_mut().expect("a staged group has a live region");
         let position = region_position(region.index, self.region_bytes) + region.used_bytes;
         region.used_bytes += bytes;
-        assert!(region.used_bytes <= self.region_bytes, "a group lies within its region");
+        assert!(region.used_bytes <= self.region_bytes, "a group must fit in its region");
         Slot { generation: region.generation, position, bytes }
     }
 
-    /// The write failed: the next group takes its place.
+    /// Releases the slot of a failed write, so that the next group overwrites it.
     pub(super) fn release(&mut self, slot: Slot) {
         self.region_mut(slot).used_bytes -= slot.bytes;
     }
 
-    /// A log has batches up to `offset` in a group.
+    /// Records that a log has batches up to `offset` in the group at `slot`.
     pub(super) fn register(&mut self, slot: Slot, membership: &Membership, offset: i64) {
         let (known, generation) = (membership.region.get(), slot.generation);
         let members = &mut self.region_mut(slot).members;
         if known.generation == generation {
-            // The larger one, should the log have been truncated: that is cautious.
+            // The log may have been truncated since; keeping the larger offset is the safe choice.
             members[known.index].1 = members[known.index].1.max(offset);
         } else {
             membership.region.set(Registration { generation, index: members.len() });
@@ -140,14 +143,14 @@ impl Regions {
 
     fn region_mut(&mut self, slot: Slot) -> &mut Region {
         let current = self.live.back_mut().filter(|region| region.generation == slot.generation);
-        current.expect("a region stays the current one while it is written")
+        current.expect("the current region does not change during a write")
     }
 
     pub(super) fn members(&self) -> impl Iterator<Item = Rc<dyn Member>> {
         self.live.iter().flat_map(|region| &region.members).filter_map(|(member, _)| member.upgrade())
     }
 
-    /// What it takes to have a quarter of the file free, and at least one region.
+    /// The next step towards having a quarter of the file, and at least one region, free.
     pub(super) fn next_step(&self, may_grow: bool, may_reclaim: bool) -> Option<Step> {
         if self.free.len() >= (self.count() / 4).max(1) {
             return None;
@@ -162,7 +165,7 @@ impl Regions {
 
     /// The generation of the oldest region, and its members.
     pub(super) fn oldest(&self) -> (u64, Vec<Participant>) {
-        let oldest = self.live.front().expect("there is one to reclaim");
+        let oldest = self.live.front().expect("a live region exists to reclaim");
         (oldest.generation, oldest.members.clone())
     }
 
@@ -172,7 +175,7 @@ impl Regions {
     }
 }
 
-/// Regions follow the file's head.
+/// The file position of a region. Regions start after the header block.
 pub(super) fn region_position(index: u64, region_bytes: u64) -> u64 {
     BLOCK + index * region_bytes
 }

@@ -1,4 +1,4 @@
-//! Space for groups: creates the file, grows it, and reclaims its oldest region.
+//! Provides space for groups by creating the commit log file, growing it and reclaiming its oldest region.
 
 use std::io;
 use std::rc::Rc;
@@ -12,24 +12,25 @@ use super::{CommitLog, MARKER, Member};
 use crate::Error;
 use crate::disk::{BLOCK_BYTES, Class, File, LocalFuture, Mode, Sync};
 
-/// A core that seldom flushes needs no commit log.
+/// The file is created only after this many flushes, because a core that rarely flushes needs no commit log.
 const FLUSHES_BEFORE_FILE: u32 = 64;
-/// Each failure to create the file doubles how many flushes it takes until the next attempt, so many times.
+/// Each failure to create the file doubles the number of flushes before the next attempt, up to this many
+/// times.
 const REFUSALS_MAX: u32 = 10;
 const ZEROS_BYTES: usize = 256 << 10;
 /// Concurrent fsyncs share the filesystem's journal commit and the device's cache flush.
 const SYNCS_IN_FLIGHT: usize = 32;
-/// The file grows beyond two regions only while the disk has space for so many more regions.
+/// The file grows beyond two regions only while the disk has free space for this many more.
 const FREE_REGIONS_MIN: u64 = 8;
 
 #[derive(Default)]
 pub(super) struct Space {
-    /// None before it is ready.
+    /// `None` until the file has been created.
     file: Option<Rc<dyn File>>,
-    /// Flushes that it could have taken, had it been ready.
+    /// Flushes that bypassed the commit log because the file did not exist yet.
     missed: u32,
     refusals: u32,
-    /// These failed, and wait for the next tick.
+    /// Growing or reclaiming failed and is paused until the next tick.
     is_growth_paused: bool,
     is_reclaim_paused: bool,
     pub(super) is_running: bool,
@@ -51,7 +52,7 @@ impl Space {
     }
 }
 
-/// The one task that makes space.
+/// Guard for the single task that creates, grows or reclaims the file.
 pub(super) struct MakingSpace(Rc<CommitLog>);
 
 impl Drop for MakingSpace {
@@ -69,10 +70,10 @@ impl MakingSpace {
 
     async fn begin(commit_log: &Rc<CommitLog>) -> Self {
         commit_log.until(|| !commit_log.space.borrow().is_running).await;
-        Self::try_begin(commit_log).expect("just seen")
+        Self::try_begin(commit_log).expect("no other space task is running")
     }
 
-    /// Returns the first failure; what else can be done is done all the same.
+    /// Runs all due steps, continuing after a failure, and returns the first error.
     pub(super) async fn run(self) -> Result<(), Error> {
         let mut result = Ok(());
         while let Some(step) = self.0.next_step() {
@@ -105,7 +106,7 @@ impl CommitLog {
         self.regions.borrow().next_step(!space.is_growth_paused, !space.is_reclaim_paused)
     }
 
-    /// Creates the file at once, without waiting until there is use for it.
+    /// Creates the file now, instead of waiting until it is needed.
     pub fn prepare(self: &Rc<Self>) -> LocalFuture<'static, Result<(), Error>> {
         let this = Rc::clone(self);
         Box::pin(async move {
@@ -119,7 +120,8 @@ impl CommitLog {
         })
     }
 
-    /// For who cannot go on without space, and finds out afterwards whether there is some.
+    /// Tries to free space immediately, for a caller that cannot proceed without it. The caller checks
+    /// afterwards whether that worked.
     pub(super) async fn make_space_now(self: &Rc<Self>) {
         let running = MakingSpace::begin(self).await;
         self.space.borrow_mut().tick();
@@ -139,7 +141,8 @@ impl CommitLog {
                     space.missed = 0;
                     space.refusals += 1;
                 }
-                // Its space may be what others lack. If this fails too, the next attempt or start removes it.
+                // Remove the partial file, whose space others may need. If that fails too, the next attempt
+                // or startup removes it.
                 let _ = self.disk.remove(&self.name).await;
                 Err(Error::opening(&self.name, error))
             }
@@ -150,7 +153,7 @@ impl CommitLog {
         let file = self.disk.open(&self.name, Mode::DirectCreate).await?;
         file.allocate(0, BLOCK_BYTES as u64).await?;
         self.write_zeros(&*file).await?;
-        // Order: with a head the file counts, so it comes last.
+        // Order: the header makes the file valid, so it is written last.
         self.write_head(&*file, 1).await?;
         file.sync().await?;
         self.disk.create_dir(MARKER).await?;
@@ -162,7 +165,7 @@ impl CommitLog {
         let (file, region_bytes) = (self.space.borrow().file(), self.regions.borrow().region_bytes());
         // Some filesystems report no size.
         let room = self.disk.space().ok().filter(|room| room.total_bytes > 0);
-        // A single region is never reclaimed, and once it is full no log could record a truncation.
+        // A single region is never reclaimed, and once it was full no log could record a truncation.
         let regions_min = if self.regions.borrow().count() > 1 { FREE_REGIONS_MIN } else { 1 };
         if room.is_some_and(|room| room.free_bytes < regions_min * region_bytes) {
             self.space.borrow_mut().is_growth_paused = true;
@@ -173,7 +176,7 @@ impl CommitLog {
         Ok(())
     }
 
-    /// A region is written once before its use: a group commit then changes no metadata of the filesystem.
+    /// Zero-fills a new region before use, so that group commits change no filesystem metadata.
     async fn write_zeros(&self, file: &dyn File) -> io::Result<()> {
         let (start, bytes) = (self.regions.borrow().end(), self.regions.borrow().region_bytes());
         file.allocate(start, bytes).await?;
@@ -183,7 +186,8 @@ impl CommitLog {
         let zeros = zeros.freeze();
         let write = |from: u64| {
             let part = zeros.slice(..ZEROS_BYTES.min((bytes - from) as usize));
-            // Durable each: a group commit would have to wait for what gathers in the device's cache.
+            // Make each write durable (`RWF_DSYNC`), or a group commit would have to wait for them to leave
+            // the device's cache.
             file.write_at(start + from, part, Sync::Durable, Class::Background)
         };
         let writes =
@@ -219,7 +223,7 @@ impl CommitLog {
 
 type Work = fn(Rc<dyn Member>, i64) -> LocalFuture<'static, Result<(), Error>>;
 
-/// Runs all to their end. Fails if one did whose log still needs the commit log.
+/// Runs `work` to completion for every member. Fails if it failed for a log that still needs the commit log.
 async fn for_each(members: &[Participant], in_flight: usize, work: Work) -> Result<(), Error> {
     let members = members.iter().filter_map(|(member, offset)| Some((member.upgrade()?, *offset)));
     let run = |(member, offset): (Rc<dyn Member>, i64)| async move {

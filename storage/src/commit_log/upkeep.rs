@@ -1,4 +1,5 @@
-//! What a commit log does in the background: it makes space for groups, and has tails written to their segments.
+//! Background maintenance of a commit log: providing space for groups, and writing tails back to their
+//! segments.
 
 use std::rc::Rc;
 
@@ -10,11 +11,11 @@ use super::space::MakingSpace;
 use crate::Error;
 use crate::disk::LocalFuture;
 
-/// Segment writes at once. A group commit waits in the device behind them.
+/// The number of concurrent segment writes. A group commit queues behind them in the device.
 pub(super) const WRITES_IN_FLIGHT: usize = 4;
 
 impl CommitLog {
-    /// Whether there is work for [`Self::upkeep`]. Cheap: check after each flush.
+    /// Whether [`Self::maintain`] has work to do. Cheap enough to call after each flush.
     pub fn wants_upkeep(&self) -> bool {
         self.wants_space() || self.wants_write_back()
     }
@@ -28,8 +29,9 @@ impl CommitLog {
         !backlog.is_running && backlog.has_due()
     }
 
-    /// Does what is due and not being done already. What fails loses nothing: logs write their segments directly,
-    /// and it is tried again after [`Self::tick`]. Do not cancel it: that fences the logs being written.
+    /// Runs the maintenance that is due and not already running. A failure loses no data: logs write directly
+    /// to their segments, and the work is retried after [`Self::tick`]. Do not cancel the future, because
+    /// that fences the logs being written.
     pub fn upkeep(self: &Rc<Self>) -> LocalFuture<'static, Result<(), Error>> {
         let space = self.wants_space().then(|| MakingSpace::try_begin(self)).flatten().map(MakingSpace::run);
         let write_back = self.wants_write_back().then(|| WritingBack::begin(self).run());
@@ -39,15 +41,14 @@ impl CommitLog {
         })
     }
 
-    /// To be called about twice a second, and followed by [`Self::upkeep`]: old tails become due, and so does
-    /// what has failed.
+    /// Makes old tails and failed work due. Call this about twice a second, followed by [`Self::maintain`].
     pub fn tick(&self) {
         self.space.borrow_mut().tick();
         self.backlog.borrow_mut().tick();
     }
 }
 
-/// The one task that works off the backlog.
+/// Guard for the single task that writes the backlog's tails to their segments.
 struct WritingBack(Rc<CommitLog>);
 
 impl WritingBack {
@@ -64,7 +65,7 @@ impl WritingBack {
                 writes.push(member.write_back(i64::MAX));
             }
             let Some(written) = writes.next().await else { return result };
-            // Any other failure has fenced that log, which then leaves the backlog.
+            // A non-transient error has fenced that log, which then leaves the backlog.
             backlog.borrow_mut().is_paused |= written.as_ref().is_err_and(Error::passes);
             result = result.and(written);
         }

@@ -1,4 +1,5 @@
-//! Group commit: frames are staged in one buffer, which one durable write makes durable for all their logs.
+//! Group commit: the frames of many logs are staged in one buffer and made durable with a single `RWF_DSYNC`
+//! write.
 
 use std::rc::{Rc, Weak};
 
@@ -15,23 +16,24 @@ use crate::log::Flushed;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct GroupId(u64);
 
+/// The result of trying to stage a log's pending batches.
 pub(crate) enum Staging {
-    /// It is durable when [`CommitLog::commit`] of this group succeeds.
+    /// The batches are durable once [`CommitLog::commit`] of this group succeeds.
     Staged(GroupId, Flushed),
-    /// A later group may take it, once this one has completed.
+    /// The batches may fit in a later group, once this one has completed.
     GroupFull(GroupId),
-    /// It has no space, or the tails have no memory, until its upkeep has caught up.
+    /// The file has no space, or the tails are over their memory budget, until maintenance catches up.
     Busy,
     Refused,
 }
 
 #[derive(Default)]
 pub(super) struct Writer {
-    /// The group that takes frames, and its logs.
+    /// The group that currently accepts frames. `staged` lists its logs.
     next: GroupId,
     builder: GroupBuilder,
     staged: Vec<Weak<dyn Member>>,
-    /// An empty list, kept for its memory.
+    /// An empty vector, kept to reuse its allocation.
     spare: Vec<Weak<dyn Member>>,
     is_writing: bool,
     /// All groups before this one have completed.
@@ -69,7 +71,8 @@ impl CommitLog {
             if !writer.builder.is_empty() {
                 return Staging::GroupFull(writer.next);
             }
-            // If that write finds no space, it may leave its region empty, which recovery takes for a gap.
+            // If the write in flight fails for lack of space, it may leave its region empty, which recovery
+            // would treat as a gap.
             if writer.is_writing {
                 return Staging::GroupFull(writer.completed);
             }
@@ -83,14 +86,14 @@ impl CommitLog {
         Staging::Staged(writer.next, flushed)
     }
 
-    /// Durably records that what a log has here behind `head.follows` no longer counts.
+    /// Durably records that a log's batches beyond `header.follows` in this commit log are revoked.
     pub(crate) async fn revoke(self: &Rc<Self>, head: FrameHead) -> Result<(), Error> {
         self.prepare().await?;
         let mut has_made_space = false;
         loop {
             match self.stage_frame(head, [].into_iter()) {
                 Staging::Staged(group, _) => return self.commit_soon(group).await,
-                // Its outcome concerns its own logs.
+                // That group's result matters only to the logs in it.
                 Staging::GroupFull(group) => drop(self.commit(group).await),
                 Staging::Busy | Staging::Refused if has_made_space => {
                     return Err(self.failure().unwrap_or(Error::Full));
@@ -103,21 +106,22 @@ impl CommitLog {
         }
     }
 
-    /// As [`Self::commit`], after other tasks that are ready have had a turn to join the group.
+    /// As [`Self::commit`], but yields first so that other ready tasks can join the group.
     pub(crate) async fn commit_soon(&self, group: GroupId) -> Result<(), Error> {
         futures_lite::future::yield_now().await;
         self.commit(group).await
     }
 
-    /// Resolves when a group has completed; whoever comes first writes it. After a lack of space or memory its
-    /// logs take their appends back. Any other error is final: nobody knows what is on disk.
+    /// Resolves when the group has completed; the first caller writes it. If the write fails for lack of
+    /// space or memory, its logs roll back their appends. Any other error is permanent, because the state on
+    /// disk is unknown.
     pub(crate) async fn commit(&self, group: GroupId) -> Result<(), Error> {
         let is_completed = || self.writer.borrow().completed > group;
         self.until(|| is_completed() || !self.writer.borrow().is_writing).await;
         if !is_completed() {
             self.write_group().await;
         }
-        // One who comes late may be told of a later group's failure, which is on the safe side.
+        // A late caller may see the failure of a later group, which errs on the safe side.
         let failure = self.writer.borrow().last_failure.clone().filter(|(failed, _)| *failed >= group);
         failure.map_or(Ok(()), |(_, error)| Err(error))
     }
@@ -147,12 +151,12 @@ impl CommitLog {
     }
 }
 
-/// The one group that is being written. Completes it when dropped.
+/// The single group write in flight. Dropping it completes the group.
 struct GroupWrite<'a> {
     commit_log: &'a CommitLog,
     slot: Slot,
     members: Vec<Weak<dyn Member>>,
-    /// None if the write was cancelled.
+    /// `None` if the write was cancelled.
     outcome: Option<Result<(), Error>>,
 }
 

@@ -1,27 +1,28 @@
-//! The newest offset of each key, in memory of a fixed size.
+//! A fixed-size map from each record key to its newest offset (Kafka's `OffsetMap`).
 //!
-//! A key stands here as 128 bits of its SipHash, which nobody can aim at who does not know the secret of this run. Two
-//! of the five million keys that fit into 100 MiB then agree with a chance of one in 10^25.
+//! A key is stored as its 128-bit SipHash, so collisions cannot be crafted without this run's secret. Among
+//! the five million keys that fit in 100 MiB, the probability of an accidental collision is one in 10^25.
 
-/// Offsets by key. 20 bytes a key.
+/// Offsets by key, at 20 bytes per key.
 pub(crate) struct KeyOffsets {
     secret: [u64; 2],
-    /// What a slot's offset counts from.
+    /// The offset to which the offsets in `slots` are relative.
     base_offset: i64,
-    /// A hash in four parts, and the offset, counted from 1; 0: empty.
+    /// Four words of hash, then the relative offset plus 1. A last word of 0 marks an empty slot.
     slots: Vec<[u32; 5]>,
     len: usize,
     len_max: usize,
-    /// Everything below was offered, and taken in if it had a key.
+    /// All records below this offset were processed, and inserted if they had a key.
     next_offset: i64,
 }
 
-/// One more key has no room.
+/// The map has no capacity for another key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Full;
 
 impl KeyOffsets {
-    /// For keys of the offsets from `base_offset` to `end`, in at most so many bytes, filled up to this share.
+    /// Creates a map for the offsets from `base_offset` to `end`, using at most `bytes_max` and filled up to
+    /// the load factor `load`.
     pub(crate) fn new(secret: [u64; 2], base_offset: i64, end: i64, bytes_max: usize, load: f64) -> Self {
         let load = if load > 0.0 { load.min(LOAD_MAX) } else { LOAD_MAX };
         let wanted = usize::try_from(end.saturating_sub(base_offset)).unwrap_or(usize::MAX);
@@ -32,7 +33,7 @@ impl KeyOffsets {
         Self { secret, base_offset, slots: vec![[0; 5]; slots], len: 0, len_max, next_offset: base_offset }
     }
 
-    /// A record with this key is in the log at `offset`, which is above all others so far.
+    /// Records that `key` occurs at `offset`, which must exceed all offsets inserted so far.
     pub(crate) fn put(&mut self, key: &[u8], offset: i64) -> Result<(), Full> {
         let relative = offset - self.base_offset;
         let mark = u32::try_from(relative + 1).map_err(|_| Full)?;
@@ -49,28 +50,28 @@ impl KeyOffsets {
         Ok(())
     }
 
-    /// Everything below was offered.
+    /// Records that all records below `next_offset` were processed.
     pub(crate) fn reached(&mut self, next_offset: i64) {
         self.next_offset = self.next_offset.max(next_offset);
     }
 
-    /// The newest offset of a key, if any was put.
+    /// The newest offset of `key`, if it was inserted.
     pub(crate) fn get(&self, key: &[u8]) -> Option<i64> {
         let mark = self.slots[self.find(self.hash(key))][4];
         (mark > 0).then(|| self.base_offset + i64::from(mark) - 1)
     }
 
-    /// Beyond it nothing is known of any key.
+    /// The offset from which on no keys have been collected.
     pub(crate) fn next_offset(&self) -> i64 {
         self.next_offset
     }
 
-    /// The slot that holds this hash, or would.
+    /// The slot that holds this hash, or the empty slot where it belongs.
     fn find(&self, hash: [u32; 4]) -> usize {
         let count = self.slots.len();
         let first = u64::from(hash[0]) << 32 | u64::from(hash[1]);
         let mut at = ((u128::from(first) * count as u128) >> 64) as usize;
-        // Invariant: some slot is empty, so this ends.
+        // Invariant: at least one slot is empty, so the probe terminates.
         while self.slots[at][4] != 0 && self.slots[at][..4] != hash {
             at = if at + 1 == count { 0 } else { at + 1 };
         }
@@ -83,7 +84,7 @@ impl KeyOffsets {
     }
 }
 
-/// SipHash-2-4 with 128 bits, as its authors define it.
+/// SipHash-2-4 with 128-bit output, as specified by its authors.
 fn siphash(secret: [u64; 2], bytes: &[u8]) -> [u64; 2] {
     let mut state = [
         secret[0] ^ 0x736f_6d65_7073_6575,
@@ -125,9 +126,9 @@ fn rounds<const COUNT: usize>([a, b, c, d]: &mut [u64; 4]) {
 }
 
 const SLOT_BYTES: usize = size_of::<[u32; 5]>();
-/// However little memory there is, a pass gets on.
+/// Guarantees that a pass makes progress, however low the memory limit is.
 const SLOTS_MIN: usize = 64;
-/// Fuller, and searches become long.
+/// Probe sequences get long above this load factor.
 const LOAD_MAX: f64 = 0.95;
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! A segment in the making: batches go in; whole blocks to write, and its indexes, come out.
+//! Builds a compacted segment in memory: consumes batches and produces block-aligned buffers and indexes to
+//! write.
 
 use bytes::Bytes;
 use protocol::records::batch::BatchView;
@@ -14,7 +15,7 @@ pub(crate) struct Made {
     pub(crate) bytes: u32,
     pub(crate) latest: Latest,
     pub(crate) indexes: Indexes,
-    /// Something is not as it was.
+    /// At least one batch was changed or dropped.
     pub(crate) is_changed: bool,
     filling: Buffer,
     full: Vec<Bytes>,
@@ -32,7 +33,7 @@ impl Made {
         }
     }
 
-    /// Takes in what is left of a batch of the old segments.
+    /// Filters a batch of the old segments and appends whatever is retained.
     pub(crate) fn take_in(&mut self, batch: &BatchView<'_>, rewrite: &mut Rewrite) -> Result<(), String> {
         let (left, aborted) = rewrite.decide(batch)?;
         if let Some(aborted) = aborted {
@@ -50,7 +51,7 @@ impl Made {
         let facts = Facts::of(batch).ok_or("offsets out of range")?;
         let end = u64::from(self.bytes) + u64::from(facts.bytes);
         if end > SEGMENT_BYTES_MAX {
-            return Err("what is left fits into no segment".to_owned());
+            return Err("compacted data exceeds the maximum segment size".to_owned());
         }
         self.latest.see(&facts);
         self.indexes.see(&facts, self.bytes, self.latest);
@@ -67,19 +68,19 @@ impl Made {
         Ok(())
     }
 
-    /// What can be written, in order.
+    /// Returns the full buffers that are ready to be written, in order.
     pub(crate) fn take_full(&mut self) -> Vec<Bytes> {
         std::mem::take(&mut self.full)
     }
 
-    /// The rest, up to a block's border.
+    /// Returns the last, partial buffer, padded to the block size.
     pub(crate) fn take_rest(&mut self) -> Bytes {
         let mut last = std::mem::replace(&mut self.filling, Buffer::heap(1));
         last.pad_to_block();
         last.freeze()
     }
 
-    /// What the index files hold. Kafka: the last time is the largest.
+    /// Encodes the index files. Kafka: the last time index entry holds the largest timestamp.
     pub(crate) fn encode_indexes(mut self) -> EncodedIndexes {
         self.indexes.times.append_last(self.latest.timestamp, self.latest.offset);
         EncodedIndexes {

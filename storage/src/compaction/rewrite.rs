@@ -1,13 +1,14 @@
-//! What compaction leaves of each batch. Kafka's rules:
+//! Decides what compaction retains of each batch, following Kafka's rules:
 //!
-//! - A record stays if no later one has its key. Beyond what the keys were gathered from, all stay. Records without a
-//!   key go: such a topic was not always compacted.
-//! - Records of aborted transactions go.
-//! - A batch keeps its offsets, sequence, codec and times, whatever is left in it.
-//! - A batch of which nothing is left goes, unless a producer that is still remembered wrote it last: its sequence must
-//!   survive. The last batch of what is cleaned stays too, so that offsets are not forgotten.
-//! - Tombstones, and markers whose transaction has nothing left, get a *delete horizon* when they are met first, and go
-//!   once it has passed (KIP-534).
+//! - A record is retained unless a later record has the same key. Records beyond the range of the key map are
+//!   all retained. Records without a key, which date from before the topic was compacted, are dropped.
+//! - Records of aborted transactions are dropped.
+//! - A batch keeps its offsets, sequence number, codec and timestamps, however few records remain.
+//! - A batch with no remaining records is dropped, unless it is the last batch of an active producer, whose
+//!   sequence number must survive. The last batch of the cleaned range is also kept, so that its last offset
+//!   is not lost.
+//! - Tombstones, and markers of transactions with no remaining records, get a *delete horizon* when first
+//!   seen and are dropped once it has passed (KIP-534).
 
 use std::collections::BTreeMap;
 
@@ -22,15 +23,15 @@ use crate::facts::{Facts, Writer};
 use crate::producers::Producers;
 use crate::segment::aborted_index::AbortedTransaction;
 
-/// What a producer that is still remembered wrote last.
+/// The last write of an active producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LastWritten {
     pub(crate) epoch: i16,
-    /// Of its last batch of records; None if only a marker is known of it.
+    /// Last offset of the producer's last data batch, or `None` if only a marker is known.
     pub(crate) last_offset: Option<i64>,
 }
 
-/// The producers whose last word must survive.
+/// The last write of each active producer, which compaction must retain.
 pub(crate) fn last_written(producers: &Producers) -> BTreeMap<i64, LastWritten> {
     let last = |producer: &crate::producers::Producer| LastWritten {
         epoch: producer.epoch,
@@ -39,17 +40,17 @@ pub(crate) fn last_written(producers: &Producers) -> BTreeMap<i64, LastWritten> 
     producers.iter().map(|(id, producer)| (id, last(producer))).collect()
 }
 
-/// First pass: gathers the newest offset of each key.
+/// First pass: collects the newest offset of each key.
 pub(crate) struct Gather {
     pub(crate) keys: KeyOffsets,
     pub(crate) transactions: Transactions,
-    /// Records before it were looked at by an earlier compaction.
+    /// Records below this offset were processed by an earlier compaction.
     pub(crate) from: i64,
     pub(crate) decompressor: Decompressor,
 }
 
 impl Gather {
-    /// True if there is no room for more keys.
+    /// Adds a batch's keys to the map. Returns true if the map is full.
     pub(crate) fn take_in(&mut self, batch: &BatchView<'_>) -> Result<bool, String> {
         if batch.is_control() {
             if let Some(is_commit) = marker_of(batch) {
@@ -62,7 +63,7 @@ impl Gather {
                 let offset = batch.offset_of(&record);
                 let Some(key) = record.key.filter(|_| offset >= self.from) else { continue };
                 if self.keys.put(key, offset) == Err(Full) {
-                    // What precedes it in this batch was taken in.
+                    // The earlier records of this batch are in the map.
                     self.keys.reached(offset);
                     return Ok(true);
                 }
@@ -73,7 +74,7 @@ impl Gather {
     }
 }
 
-/// What is left of a batch.
+/// The part of a batch that compaction retains.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Left {
     All,
@@ -81,12 +82,12 @@ pub(crate) enum Left {
     Nothing,
 }
 
-/// Second pass: decides of every batch.
+/// Second pass: filters every batch.
 pub(crate) struct Rewrite {
     pub(crate) keys: KeyOffsets,
     pub(crate) transactions: Transactions,
     pub(crate) last_written: BTreeMap<i64, LastWritten>,
-    /// Where what may be cleaned ends.
+    /// The end offset of the range being cleaned.
     pub(crate) end: i64,
     pub(crate) now_ms: i64,
     /// Delete horizons up to this time have passed.
@@ -98,7 +99,8 @@ pub(crate) struct Rewrite {
 }
 
 impl Rewrite {
-    /// Also says which aborted transaction is still in the log, if this is its marker.
+    /// Filters one batch. If it is the marker of an aborted transaction that still has batches in the log,
+    /// also returns that transaction.
     pub(crate) fn decide(
         &mut self,
         batch: &BatchView<'_>,
@@ -111,7 +113,7 @@ impl Rewrite {
         }
         let ended = match marker_of(batch) {
             Some(is_commit) => self.transactions.end(batch, is_commit),
-            // An empty one was cleaned before; another kind of control record is none of ours.
+            // An empty control batch was cleaned earlier. Other kinds of control record are retained.
             None if batch.count() == 0 => Ended::Gone,
             None => Ended::There,
         };
@@ -133,7 +135,7 @@ impl Rewrite {
         let (mut kept, mut has_tombstone) = (0, false);
         let mut unpacker = std::mem::take(&mut self.decompressor);
         let unpacked = batch.records(&mut unpacker, UNPACKED_BYTES_MAX).map_err(|error| error.to_string())?;
-        // Which stay, so that keys are looked up once.
+        // Remember which records are retained, so that each key is looked up only once.
         let mut stays =
             Vec::with_capacity(usize::try_from(batch.count()).unwrap_or(0).min(batch.batch_len()));
         for record in unpacked.clone() {
@@ -150,7 +152,7 @@ impl Rewrite {
             Ok(Left::All)
         } else {
             let stays = unpacked.zip(&stays).filter(|(_, stay)| **stay).map(|(record, _)| record);
-            let records = stays.map(|record| record.expect("read a moment ago"));
+            let records = stays.map(|record| record.expect("the record was already parsed once"));
             self.rewritten(batch, records, needs_horizon)
         };
         self.records_kept += u64::try_from(kept).unwrap_or(0);
@@ -174,7 +176,7 @@ impl Rewrite {
         Left::All
     }
 
-    /// A marker of which only the horizon is new.
+    /// Rewrites a marker unchanged except for a new delete horizon.
     fn with_horizon(&mut self, batch: &BatchView<'_>) -> Result<Left, String> {
         let mut records = Vec::new();
         let mut unpacker = std::mem::take(&mut self.decompressor);
@@ -193,7 +195,7 @@ impl Rewrite {
         records: impl Iterator<Item = Record<'r>>,
         needs_horizon: bool,
     ) -> Result<Left, String> {
-        let mut header = BatchHeader::of(batch).ok_or("a codec that does not exist")?;
+        let mut header = BatchHeader::of(batch).ok_or("unknown compression codec")?;
         if needs_horizon {
             header.delete_horizon = true;
             header.base_timestamp = self.now_ms.saturating_add(self.delete_retention_ms);
@@ -207,7 +209,7 @@ impl Rewrite {
         Ok(Left::Some(builder.build().map_err(|full| full.to_string())?))
     }
 
-    /// None of its records stay; perhaps the batch does.
+    /// Handles a batch with no retained records: drops it or keeps it as an empty batch.
     fn emptied(&self, batch: &BatchView<'_>) -> Result<Left, String> {
         if batch.next_offset() != self.end && !self.is_last_of_producer(batch) {
             return Ok(Left::Nothing);
@@ -215,7 +217,7 @@ impl Rewrite {
         if batch.count() == 0 {
             return Ok(Left::All);
         }
-        let header = BatchHeader::of(batch).ok_or("a codec that does not exist")?;
+        let header = BatchHeader::of(batch).ok_or("unknown compression codec")?;
         let header =
             BatchHeader { codec: Codec::None, base_timestamp: NO_TIMESTAMP, delete_horizon: false, ..header };
         Ok(Left::Some(BatchBuilder::new(header).build().map_err(|full| full.to_string())?))
@@ -230,7 +232,7 @@ impl Rewrite {
     }
 }
 
-/// Whether a marker commits; None if it is none, or was emptied.
+/// Whether a marker is a commit. `None` if the batch is not a marker or was emptied.
 fn marker_of(batch: &BatchView<'_>) -> Option<bool> {
     match Facts::of(batch)?.writer {
         Writer::Coordinator(marker) => Some(marker.is_commit),
@@ -238,5 +240,5 @@ fn marker_of(batch: &BatchView<'_>) -> Option<bool> {
     }
 }
 
-/// A batch that unpacks to more is not looked into.
+/// Batches that decompress to more than this are not processed.
 const UNPACKED_BYTES_MAX: usize = 256 << 20;

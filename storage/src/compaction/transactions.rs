@@ -1,5 +1,4 @@
-//! Follows transactions through a log, batch after batch: whose records were aborted, and which marker still has
-//! something to say.
+//! Tracks transactions during compaction, to find the aborted batches and the markers that are still needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,41 +6,41 @@ use protocol::records::batch::BatchView;
 
 use crate::segment::aborted_index::AbortedTransaction;
 
-/// Batches are shown in the order of their offsets.
+/// Transaction state during one pass. Batches must be passed in offset order.
 pub(crate) struct Transactions {
-    /// Aborted ones that no batch has come to yet; the first at the end.
+    /// Aborted transactions that the pass has not reached yet, in descending order of first offset.
     ahead: Vec<AbortedTransaction>,
-    /// Aborted ones by producer, until their marker comes.
+    /// Ongoing aborted transactions by producer id, until their marker is reached.
     aborted: BTreeMap<i64, Aborted>,
-    /// Producers with a batch of a transaction that was not aborted.
+    /// Producers with a batch in an ongoing transaction that is not aborted.
     committed: BTreeSet<i64>,
 }
 
 struct Aborted {
     transaction: AbortedTransaction,
-    /// A batch of it is still in the log.
+    /// At least one batch of the transaction is still in the log.
     is_there: bool,
 }
 
-/// What became of a transaction, when its marker is met.
+/// The state of a transaction when its marker is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ended {
-    /// None of its batches is left: the marker says nothing any more.
+    /// None of its batches remain, so the marker is no longer needed.
     Gone,
-    /// A batch of it was met.
+    /// At least one of its batches is still in the log.
     There,
-    /// The same, and readers of committed records have to leave it out.
+    /// It still has batches and was aborted, so `read_committed` consumers must skip them.
     ThereAborted(AbortedTransaction),
 }
 
 impl Transactions {
-    /// With the aborted ones that touch what will be shown.
+    /// `aborted` lists the aborted transactions that overlap the range of the pass.
     pub(crate) fn new(mut aborted: Vec<AbortedTransaction>) -> Self {
         aborted.sort_unstable_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
         Self { ahead: aborted, aborted: BTreeMap::new(), committed: BTreeSet::new() }
     }
 
-    /// Whether a batch of records belongs to an aborted transaction.
+    /// Whether a data batch belongs to an aborted transaction.
     pub(crate) fn is_aborted(&mut self, batch: &BatchView<'_>) -> bool {
         self.come_to(batch.last_offset());
         if !batch.is_transactional() {
@@ -59,7 +58,7 @@ impl Transactions {
         }
     }
 
-    /// A marker of this producer.
+    /// Completes the transaction that the marker `batch` ends.
     pub(crate) fn end(&mut self, batch: &BatchView<'_>, is_commit: bool) -> Ended {
         self.come_to(batch.last_offset());
         let producer_id = batch.producer_id();

@@ -1,9 +1,9 @@
-//! A disk in memory for tests and the simulator, harder than a real one.
+//! An in-memory disk for tests and the simulator, less forgiving than a real one.
 //!
-//! Same seed, same behaviour. Each operation takes a random number of turns, so that completions
-//! interleave. A write that is not durable may be lost, kept or torn at 512-byte sectors by
-//! [`MemoryDisk::crash`], each on its own; creations, renames and removals count only once their
-//! folder is synced. After a crash the old handle never answers again.
+//! It is deterministic for a given seed. Each operation yields a random number of times, so that completions
+//! interleave. [`MemoryDisk::crash`] independently loses, keeps or tears (at 512-byte sectors) each write
+//! that is not durable. Creations, renames and removals are durable only once their directory is fsynced.
+//! After a crash, operations on the old handle never complete.
 
 mod content;
 mod executor;
@@ -43,9 +43,10 @@ struct State {
     faults: Faults,
     capacity_blocks: u64,
     random: Random,
-    /// Upper bound of the turns an operation takes, twice: before it happens and before it is known.
+    /// The maximum number of times that an operation yields, both before it takes effect and before it
+    /// returns.
     turns: u64,
-    /// What every file says of when it was written: there is no clock in here.
+    /// The modification time reported for every file, since this disk has no clock.
     modified_ms: i64,
     is_off: bool,
 }
@@ -57,12 +58,12 @@ struct InFlight {
     position: u64,
     data: Bytes,
     is_durable: bool,
-    /// Nobody waits for it any more; it still happens, some time.
+    /// The write's future was dropped. The write still takes effect eventually.
     is_orphan: bool,
 }
 
 impl MemoryDisk {
-    /// An empty disk whose operations take a few turns each, in an order chosen by `seed`.
+    /// Creates an empty disk whose operations complete in an order chosen by `seed`.
     pub fn new(seed: u64) -> Self {
         Self::with(State {
             tree: Tree::default(),
@@ -83,13 +84,14 @@ impl MemoryDisk {
         Self { state: Rc::new(RefCell::new(state)) }
     }
 
-    /// The same disk, with every operation done when first polled.
+    /// Makes every operation complete when first polled.
     pub fn immediate(self) -> Self {
         self.state.borrow_mut().turns = 0;
         self
     }
 
-    /// The power fails now. Returns what is found afterwards; this handle never answers again.
+    /// Simulates a power loss and returns the disk as found afterwards. Operations on this handle never
+    /// complete again.
     pub fn crash(&self, seed: u64) -> Self {
         let mut random = Random::new(seed);
         let mut state = self.state.borrow_mut();
@@ -107,8 +109,8 @@ impl MemoryDisk {
         Self::with(state.successor(tree, files, random))
     }
 
-    /// Only the process dies: all completed operations are kept, though not yet durable; a write in
-    /// flight is kept, cut short or gone. This handle never answers again.
+    /// Simulates a process crash. All completed operations are kept, though not yet durable; a write in
+    /// flight is kept, torn or lost. Operations on this handle never complete again.
     pub fn kill(&self, seed: u64) -> Self {
         let mut random = Random::new(seed);
         let mut state = self.state.borrow_mut();
@@ -132,29 +134,29 @@ impl MemoryDisk {
         self.state.borrow_mut().faults.plan(fault);
     }
 
-    /// Forgets all planned faults.
+    /// Clears all injected faults.
     pub fn heal(&self) {
         self.state.borrow_mut().faults.heal();
     }
 
-    /// From now on the disk holds so many bytes, counted in whole blocks.
+    /// Sets the disk's capacity, rounded down to a multiple of the block size.
     pub fn set_capacity(&self, bytes: u64) {
         self.state.borrow_mut().capacity_blocks = bytes / BLOCK_BYTES as u64;
     }
 
-    /// From now on all files were last written to then.
+    /// Sets the modification time reported for all files.
     pub fn set_modified_ms(&self, modified_ms: i64) {
         self.state.borrow_mut().modified_ms = modified_ms;
     }
 
-    /// Damages one bit where it lies, as decay does.
+    /// Flips one stored bit, to simulate bit rot.
     ///
     /// # Panics
-    /// If the file is not there.
+    /// If the file does not exist.
     pub fn flip_bit(&self, path: &str, position: u64, bit: u8) {
         let mut state = self.state.borrow_mut();
-        let node = state.tree.find(path).expect("a file to damage");
-        let content = state.files.get_mut(&node).expect("a file to damage");
+        let node = state.tree.find(path).expect("the file to corrupt exists");
+        let content = state.files.get_mut(&node).expect("the path to corrupt is a file");
         content.seen.flip_bit(position, bit);
         content.durable.flip_bit(position, bit);
     }
@@ -167,25 +169,25 @@ impl MemoryDisk {
         self.state.borrow_mut().faults.counters = Counters::default();
     }
 
-    /// Puts a file there, durable, with the folders it needs: for fixtures.
+    /// Creates a durable file and its parent directories, for test fixtures.
     ///
     /// # Panics
-    /// If the path is not a usable one.
+    /// If the path is invalid.
     pub fn put(&self, path: &str, data: &[u8]) {
         let mut state = self.state.borrow_mut();
         let ends = path.match_indices('/').map(|(at, _)| at);
         for end in ends {
             let parent = path[..end].rsplit_once('/').map_or("", |(parent, _)| parent);
-            state.tree.create_folder(&path[..end]).expect("a folder for the file");
-            let parent = state.tree.find(parent).expect("just made");
+            state.tree.create_folder(&path[..end]).expect("the parent path is a valid directory");
+            let parent = state.tree.find(parent).expect("the parent directory was just created");
             state.tree.sync(parent);
         }
         let node = match state.tree.find(path) {
             Ok(node) => node,
-            Err(_) => state.tree.create_file(path).expect("a usable path"),
+            Err(_) => state.tree.create_file(path).expect("the path is valid"),
         };
         let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
-        let parent = state.tree.find(parent).expect("just made");
+        let parent = state.tree.find(parent).expect("the parent directory was just created");
         state.tree.sync(parent);
         state.files.insert(node, Content::stable(data));
     }
@@ -197,14 +199,14 @@ impl MemoryDisk {
         Some(content.seen.read(0, usize::try_from(content.seen.len).ok()?))
     }
 
-    /// Whether the file, its bytes and its name are all on stable storage.
+    /// Whether both the file's content and its directory entry are on stable storage.
     pub fn is_durable(&self, path: &str) -> bool {
         let state = self.state.borrow();
         let content = state.tree.find(path).ok().and_then(|node| state.files.get(&node));
         state.tree.is_durable(path) && content.is_none_or(Content::is_durable)
     }
 
-    /// Whether the bytes of a file are all on stable storage, though its name may not be.
+    /// Whether the file's content is on stable storage, even if its directory entry is not.
     pub fn is_flushed(&self, path: &str) -> bool {
         let state = self.state.borrow();
         let content = state.tree.find(path).ok().and_then(|node| state.files.get(&node));
@@ -216,7 +218,7 @@ impl MemoryDisk {
         self.state.borrow().tree.paths().into_iter().map(|(path, _)| path).collect()
     }
 
-    /// One operation on names: takes its turns, happens, takes its turns, is known.
+    /// Runs one operation: yields, injects a fault or applies `work`, yields again and returns the result.
     fn on_names<T: 'static>(
         &self,
         operation: Operation,
@@ -303,7 +305,7 @@ impl State {
 
     fn has_room(&mut self, node: Node, position: u64, bytes: u64) -> io::Result<()> {
         let wanted = self.content(node).blocks_wanted(position, bytes);
-        // Counting removed files, too, is far cheaper than finding out which they are.
+        // Check a cheap upper bound first, which includes removed files.
         let used_max = || self.files.values().map(Content::allocated_blocks).sum::<u64>();
         if wanted > 0 && wanted + used_max() > self.capacity_blocks && wanted > self.free_blocks() {
             return Err(io::Error::from_raw_os_error(ENOSPC));
@@ -323,10 +325,10 @@ impl State {
         self.capacity_blocks.saturating_sub(used)
     }
 
-    /// A write reaches the device. It may fail half-way.
+    /// Applies a write to the device. An injected fault leaves it partly applied.
     fn perform(&mut self, write: &InFlight) -> io::Result<()> {
         if !self.files.contains_key(&write.node) {
-            return Ok(()); // an orphan whose file is gone
+            return Ok(()); // an orphaned write whose file was removed
         }
         if let Err(error) = self.faults.begin(Operation::Write, &write.path) {
             let mut random = self.random.fork();
@@ -340,7 +342,7 @@ impl State {
         Ok(())
     }
 
-    /// Some of the writes that nobody waits for happen now.
+    /// Applies a random subset of the writes whose futures were dropped.
     fn let_orphans_happen(&mut self) {
         let orphans: Vec<u64> =
             self.writes.iter().filter(|(_, write)| write.is_orphan).map(|(id, _)| *id).collect();
@@ -348,7 +350,7 @@ impl State {
             if self.random.one_in(4)
                 && let Some(write) = self.writes.remove(&id)
             {
-                // Nobody is left to hear how it went.
+                // No caller is left to receive the result.
                 let _ = self.perform(&write);
             }
         }
@@ -439,7 +441,7 @@ impl File for MemoryFile {
             assert!(position.is_multiple_of(BLOCK_BYTES as u64), "{}: direct write at {position}", self.path);
             assert!(data.len().is_multiple_of(BLOCK_BYTES), "{}: direct write of {}", self.path, data.len());
             let address = data.as_ptr() as usize;
-            assert!(address.is_multiple_of(BLOCK_BYTES), "{}: memory of a direct write", self.path);
+            assert!(address.is_multiple_of(BLOCK_BYTES), "{}: direct write from unaligned memory", self.path);
         }
         let is_cached = !self.is_direct || sync == Sync::Kernel;
         self.disk.state.borrow_mut().faults.counters.page_cache_writes += u64::from(is_cached);
@@ -519,7 +521,7 @@ impl Drop for MemoryFile {
     }
 }
 
-/// A write on its way. Dropping it lets the write go on.
+/// A write in flight. Dropping it does not cancel the write.
 struct Write {
     state: Rc<RefCell<State>>,
     id: u64,
@@ -539,7 +541,7 @@ impl Write {
 
     fn happen(&self) -> io::Result<()> {
         let mut state = self.state.borrow_mut();
-        let write = state.writes.remove(&self.id).expect("it happens once");
+        let write = state.writes.remove(&self.id).expect("a write is applied only once");
         state.perform(&write)
     }
 }
@@ -552,7 +554,7 @@ impl Drop for Write {
     }
 }
 
-/// Waits a random number of turns; for ever once the power is off.
+/// Yields a random number of times, or forever once the disk has crashed.
 async fn turns(state: &Rc<RefCell<State>>) {
     let count = {
         let mut state = state.borrow_mut();

@@ -1,4 +1,4 @@
-//! What may run concurrently in one log: one table, one guard.
+//! Defines which activities may run concurrently in one log, with one exclusion table and one guard type.
 
 use super::Log;
 use crate::Error;
@@ -6,29 +6,31 @@ use crate::Error;
 /// Work that spans awaits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Activity {
-    /// Pending batches become durable, in a group commit or in their segment.
+    /// Pending batches are made durable, by a group commit or in their segment.
     Flush,
-    /// A segment's file is written. Two writes would overlap in its last block.
+    /// A segment file is written. Two concurrent writes would overlap in its last block.
     Write,
-    /// An fsync. Of two that overlap, one may report the error of what the other then takes for synced.
+    /// An fsync. If two overlapped, one could consume the error for data that the other then reports as
+    /// synced.
     Sync,
-    /// A segment's file is created or opened, or its reserved space changes.
+    /// A segment file is created or opened, or its preallocated space changes.
     Open,
     Upkeep,
     Compact,
-    /// Compaction replaces segments: none leaves the log meanwhile.
+    /// Compaction is replacing segments. No segment is removed from the log meanwhile.
     Replace,
-    /// Files of segments are renamed or truncated: readers wait, and repeat what they read meanwhile.
+    /// Segment files are renamed or truncated. Readers wait, and repeat any read that overlapped.
     Swap,
     Truncate,
-    /// The log is closed or deleted. This never ends.
+    /// The log is closed or deleted. This activity never finishes.
     End,
 }
 
 struct Rule {
-    /// The activity does not begin while one of these runs.
+    /// The activity does not start while any of these is running.
     blocked_by: &'static [Activity],
-    /// Having begun, it waits for these to end. Those that it blocks can then not starve it.
+    /// Once started, the activity waits for these to finish. Starting first keeps the activities that it
+    /// blocks from starving it.
     waits_for: &'static [Activity],
 }
 
@@ -55,11 +57,11 @@ impl Activity {
     }
 }
 
-/// The activities that run.
+/// The set of running activities.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Activities {
     running: u16,
-    /// How often [`Activity::Swap`] began or ended.
+    /// How many times [`Activity::Swap`] has started or finished.
     swaps: u64,
 }
 
@@ -81,19 +83,19 @@ impl Activities {
     }
 
     pub(super) fn begin(&mut self, activity: Activity) {
-        assert!(self.allows(activity), "{activity:?} begins beside {self:?}");
+        assert!(self.allows(activity), "{activity:?} must not start during {self:?}");
         self.running |= activity.bit();
         self.swaps += u64::from(activity == Activity::Swap);
     }
 
     fn end(&mut self, activity: Activity) {
-        assert!(self.has(activity), "{activity:?} ends without having begun");
+        assert!(self.has(activity), "{activity:?} finished without having started");
         self.running &= !activity.bit();
         self.swaps += u64::from(activity == Activity::Swap);
     }
 }
 
-/// Ends an activity when it is dropped.
+/// A guard that finishes its activity when dropped.
 #[must_use]
 pub(super) struct Running<'a> {
     log: &'a Log,
@@ -102,7 +104,8 @@ pub(super) struct Running<'a> {
 }
 
 impl Running<'_> {
-    /// Runs I/O that must not be cancelled: nobody could tell what is on disk, and the log is fenced.
+    /// Runs I/O that must not be cancelled. Cancellation leaves the state on disk unknown, so it fences the
+    /// log.
     pub(super) async fn critical<T>(&mut self, work: impl Future<Output = T>) -> T {
         self.is_critical = true;
         let result = work.await;
@@ -125,7 +128,7 @@ impl Log {
         self.state.borrow().activities.has(activity)
     }
 
-    /// Begins an activity if the table allows it now.
+    /// Starts an activity if the exclusion table allows it now.
     pub(super) fn try_begin(&self, activity: Activity) -> Option<Running<'_>> {
         let activities = &mut self.state.borrow_mut().activities;
         activities.allows(activity).then(|| {
@@ -134,7 +137,8 @@ impl Log {
         })
     }
 
-    /// Begins an activity as soon as the table allows it. Fails if it never will.
+    /// Starts an activity as soon as the exclusion table allows it. Fails if the log is closed or deleted
+    /// first.
     pub(super) async fn begin(&self, activity: Activity) -> Result<Running<'_>, Error> {
         let is_final = activity.rule().blocked_by.contains(&Activity::End);
         let is_decided = |now: Activities| now.allows(activity) || (is_final && now.has(Activity::End));
@@ -144,7 +148,7 @@ impl Log {
         Ok(running)
     }
 
-    /// Begins [`Activity::End`] at once; the future resolves when the others have ended.
+    /// Starts [`Activity::Close`] immediately. The future resolves when the other activities have finished.
     pub(super) fn begin_ending(&self) -> impl Future<Output = ()> {
         self.state.borrow_mut().activities.begin(Activity::End);
         self.wait_for_others(Activity::End)
@@ -153,13 +157,13 @@ impl Log {
     async fn wait_for_others(&self, activity: Activity) {
         let others = activity.rule().waits_for;
         if !others.is_empty() {
-            // A compaction that waits for something gives up.
+            // Wake a waiting compaction, so that it aborts.
             self.waiting.wake_idle();
             self.waiting.until(|| !self.state.borrow().activities.has_any(others)).await;
         }
     }
 
-    /// For an activity that began without a guard.
+    /// Finishes an activity, including one that was started without a guard.
     pub(super) fn end_activity(&self, activity: Activity) {
         self.state.borrow_mut().activities.end(activity);
         self.waiting.wake_idle();

@@ -1,7 +1,7 @@
-//! Reading ahead: who reads old records in order finds the next window in memory when he asks for it.
+//! Read-ahead: prefetches the next window for a consumer that reads old records sequentially.
 //!
-//! One window at a time, for the reader that came last. There must be room for it before it is read, so that what is read ahead
-//! for one log never pushes out what was read ahead for another.
+//! A log prefetches one window at a time, for its most recent reader. Cache capacity is reserved before the
+//! read, so that one log's read-ahead never evicts another's.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -16,14 +16,14 @@ use crate::disk::LocalFuture;
 
 pub(super) struct Ahead {
     cache: Rc<TailCache>,
-    /// What was read ahead and nobody has come for.
+    /// Prefetched windows that no reader has requested yet.
     shelf: Rc<Shelf>,
     wanted: Cell<Option<Window>>,
     is_under_way: Cell<bool>,
-    /// Where the windows begin that are being read, ahead or for somebody who waits.
+    /// Start offsets of the windows being read from disk, by read-ahead or on demand.
     reading: RefCell<Vec<i64>>,
     waiting: RefCell<Vec<Waker>>,
-    /// Where readers got to, the latest last.
+    /// Where recent readers' windows ended, most recent last.
     borders: RefCell<VecDeque<Border>>,
 }
 
@@ -33,23 +33,23 @@ struct Window {
     bytes: usize,
 }
 
-/// The end of a window, and a place where a batch ends.
+/// The end of a window, which is also a batch boundary.
 #[derive(Clone, Copy)]
 pub(super) struct Border {
-    /// What follows it.
+    /// The first offset after the window.
     pub(super) offset: i64,
     /// Base offset of the segment.
     pub(super) segment: i64,
     pub(super) position: u32,
 }
 
-/// A window that is being read ahead.
+/// Guard for a read-ahead in flight.
 struct UnderWay {
     log: Rc<Log>,
     window: Window,
 }
 
-/// A window that is being read.
+/// Guard for a window that is being read from disk.
 pub(super) struct Reading<'a> {
     ahead: &'a Ahead,
     from: i64,
@@ -68,12 +68,12 @@ impl Ahead {
         }
     }
 
-    /// Somebody who reads in order will come for this.
+    /// Records the window that a sequential reader will request next.
     fn want(&self, from: i64, bytes: usize) {
         self.wanted.set(Some(Window { from, bytes }));
     }
 
-    /// What to read now, if there is room for it.
+    /// Returns the window to prefetch now, if the cache has capacity for it.
     fn begin(&self) -> Option<Window> {
         if self.is_under_way.get() {
             return None;
@@ -84,12 +84,12 @@ impl Ahead {
         has_room.then_some(window)
     }
 
-    /// What was read ahead and holds `offset`, for the reader who has come for it.
+    /// Removes and returns the prefetched chunk that holds `offset`.
     pub(super) fn take(&self, offset: i64) -> Option<Chunk> {
         self.cache.take_ahead(&self.shelf, offset)
     }
 
-    /// Somebody has read up to the end of this window.
+    /// Records that a reader has reached the end of this window.
     pub(super) fn reached(&self, chunk: &Chunk) {
         let border = Border { offset: chunk.next_offset, segment: chunk.segment, position: chunk.end() };
         let mut borders = self.borders.borrow_mut();
@@ -100,7 +100,7 @@ impl Ahead {
         borders.push_back(border);
     }
 
-    /// The end of the window that a reader had before this offset, if he reads in order.
+    /// The end of the previous window, if a sequential reader continues at `offset`.
     pub(super) fn border(&self, offset: i64) -> Option<Border> {
         self.borders.borrow().iter().find(|border| border.offset == offset).copied()
     }
@@ -110,13 +110,14 @@ impl Ahead {
         self.cache.forget_ahead(&self.shelf);
     }
 
-    /// Who comes for the same meanwhile waits for it, and the disk is asked once.
+    /// Registers a disk read, so that concurrent readers of the same window wait for it instead of repeating
+    /// it.
     pub(super) fn begin_reading(&self, from: i64) -> Reading<'_> {
         self.reading.borrow_mut().push(from);
         Reading { ahead: self, from }
     }
 
-    /// Waits until what is being read from `offset` on has been read.
+    /// Waits until no read that starts at `offset` is in flight.
     pub(super) async fn wait(&self, offset: i64) {
         poll_fn(|context| {
             if !self.reading.borrow().contains(&offset) {
@@ -140,7 +141,7 @@ impl Drop for UnderWay {
 impl Drop for Reading<'_> {
     fn drop(&mut self) {
         let mut reading = self.ahead.reading.borrow_mut();
-        let at = reading.iter().position(|from| *from == self.from).expect("until it is dropped");
+        let at = reading.iter().position(|from| *from == self.from).expect("a read stays registered until its guard is dropped");
         reading.swap_remove(at);
         drop(reading);
         self.ahead.waiting.take().into_iter().for_each(Waker::wake);
@@ -158,20 +159,20 @@ impl Log {
         self.ahead.get_or_init(|| Box::new(Ahead::new(Rc::clone(&self.cache))))
     }
 
-    /// It holds something else now, or nothing.
+    /// Discards the read-ahead state, because the log's content was replaced or deleted.
     pub(super) fn forget_ahead(&self) {
         if let Some(ahead) = self.ahead.get() {
             ahead.forget();
         }
     }
 
-    /// The way to the window that a reader will ask for next, if one reads in order and there is room for it. The
-    /// caller runs it beside other work.
+    /// Returns a future that prefetches the next window, if there is a sequential reader and the cache has
+    /// capacity. The caller runs it in the background.
     pub fn read_ahead(self: &Rc<Self>) -> Option<LocalFuture<'static, ()>> {
         let window = self.ahead.get()?.begin()?;
         let under_way = UnderWay { log: Rc::clone(self), window };
         Some(Box::pin(async move {
-            // Who comes for it is told what is wrong with it.
+            // A reader that requests the window gets the error from its own read.
             let _ = under_way.log.read_window_ahead(window).await;
         }))
     }
@@ -187,7 +188,7 @@ impl Log {
         Ok(())
     }
 
-    /// `offset` is where a reader who reads in order goes on.
+    /// Plans read-ahead for a sequential reader that will continue at `offset`.
     pub(super) fn expect_reader_at(&self, offset: i64, bytes: usize) {
         let shelves = [&self.windows, &self.ahead().shelf];
         let is_there =
@@ -198,5 +199,5 @@ impl Log {
     }
 }
 
-/// In one log, who are known to read in order.
+/// The number of sequential readers tracked per log.
 const READERS: usize = 16;

@@ -1,4 +1,5 @@
-//! Append: the producer's sequence is checked, the batch gets its offsets and goes into the tail. All at once.
+//! Appending: checks the producer's sequence number, assigns offsets and copies the batch into the tail, all
+//! synchronously.
 
 use protocol::records::batch::{self, BatchError};
 use protocol::records::old::Entry;
@@ -11,59 +12,60 @@ use crate::format::SEGMENT_BYTES_MAX;
 use crate::producers::{Check, CheckMarker};
 use crate::segment::{OnDisk, Segment};
 
-/// What the log writes into a batch that it takes in.
+/// The header fields that the log writes into an appended batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamp {
     /// Not used with [`Offsets::Keep`].
     pub leader_epoch: i32,
-    /// The time of all records, where the topic asks for it. Not used with [`Offsets::Keep`].
+    /// The timestamp for all records, if the topic uses `LogAppendTime`. Not used with [`Offsets::Keep`].
     pub log_append_time: Option<i64>,
     pub offsets: Offsets,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Offsets {
-    /// The batch gets the next offsets: a leader's append. Sequences are checked.
+    /// A leader's append: the batch gets the next offsets, and sequence numbers are checked.
     Assign,
-    /// The batch keeps offsets, epoch and time, byte for byte: a follower's append. Nothing is checked
-    /// but that it lies behind all others.
+    /// A follower's append: the batch is stored byte for byte. The only check is that it does not start below
+    /// the log end offset.
     Keep,
 }
 
-/// Where a batch is in the log now.
+/// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     pub base_offset: i64,
     pub last_offset: i64,
-    /// -1 where the producer's times count. Kafka: of a duplicate, the batch's largest timestamp either way.
+    /// -1 if the topic uses `CreateTime`. Kafka: for a duplicate this is always the batch's largest
+    /// timestamp.
     pub log_append_time: i64,
     pub log_start_offset: i64,
-    /// It was there already; nothing was appended. It may not be durable yet.
+    /// The batch was already in the log, so nothing was appended. It may not be durable yet.
     pub duplicate: bool,
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum AppendError {
-    #[error("the sequence number does not follow the last one")]
+    #[error("out of order sequence number")]
     OutOfOrderSequence,
-    #[error("the producer was replaced by a newer one")]
+    #[error("the producer was fenced by a newer producer epoch")]
     InvalidProducerEpoch,
-    #[error("not transactional while the producer's transaction is open")]
+    #[error("non-transactional batch from a producer with an open transaction")]
     InvalidTransactionState,
-    #[error("a marker of a coordinator that was replaced")]
+    #[error("transaction marker from a fenced coordinator")]
     CoordinatorFenced,
-    #[error("a batch of {bytes} bytes is larger than a segment of {segment_bytes}")]
+    #[error("batch of {bytes} bytes exceeds the segment size of {segment_bytes}")]
     TooLarge { bytes: usize, segment_bytes: u32 },
-    #[error("offset {base_offset} lies before the log's end {end_offset}")]
+    #[error("batch offset {base_offset} is below the log end offset {end_offset}")]
     NotNext { base_offset: i64, end_offset: i64 },
-    #[error("not one whole batch: {0}")]
+    #[error("not exactly one valid batch: {0}")]
     NotABatch(&'static str),
     #[error(transparent)]
     Storage(#[from] Error),
 }
 
 impl AppendError {
-    /// The medium's part, for callers whose own batches are never wrong.
+    /// Converts this into a storage error, for callers whose own batches are always valid.
     pub fn into_storage(self) -> Error {
         match self {
             Self::Storage(error) => error,
@@ -73,9 +75,9 @@ impl AppendError {
 }
 
 impl Log {
-    /// Takes in one batch, whose structure and checksum the caller has verified. When this returns, it has its
-    /// offsets and its place in the order; it is neither durable nor visible. Follow up with
-    /// [`Self::needs_flush`] and [`Self::durable`] in the same turn.
+    /// Appends one batch, whose structure and checksum the caller has verified. On return the batch has its
+    /// offsets, but is neither durable nor visible. Call [`Self::needs_flush`] and [`Self::durable`] before
+    /// the next await.
     pub fn append(&self, batch: &[u8], stamp: Stamp, now_ms: i64) -> Result<Appended, AppendError> {
         if let Err(error) = self.accepts() {
             if error.is_full()
@@ -101,7 +103,7 @@ impl Log {
             }
             Offsets::Keep => {}
         }
-        // What another leader took in has its place here, too.
+        // A follower accepts any batch that the leader accepted.
         if facts.bytes > config.segment_bytes && stamp.offsets == Offsets::Assign {
             return Err(AppendError::TooLarge { bytes: batch.len(), segment_bytes: config.segment_bytes });
         }
@@ -125,7 +127,7 @@ impl Log {
         if self.lacks_room() || self.is_stalled() { Err(Error::Full) } else { Ok(()) }
     }
 
-    /// Kafka's conditions, in its order.
+    /// Whether to roll a new segment. Checks Kafka's conditions, in Kafka's order.
     fn must_roll(&self, active: &Segment, facts: &Facts, config: &LogConfig, now_ms: i64) -> bool {
         let open = active.open.as_ref().expect("the active segment is open");
         let is_distant = !facts.fits(active.base_offset);
@@ -144,7 +146,7 @@ impl Log {
             || is_distant
     }
 
-    /// Spreads the rolls of many logs that began together; the same in every run.
+    /// Spreads out the rolls of logs that were created together. The value is the same in every run.
     fn jitter_ms(&self, base_offset: i64, config: &LogConfig) -> i64 {
         let most = config.segment_jitter_ms.min(config.segment_ms);
         if most <= 0 {
@@ -155,12 +157,12 @@ impl Log {
         let hash = name.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
         });
-        i64::try_from((hash >> 1) % most.unsigned_abs()).expect("below an i64")
+        i64::try_from((hash >> 1) % most.unsigned_abs()).expect("the remainder fits in i64")
     }
 }
 
 impl State {
-    /// Kafka's checks of idempotence. Some: it is in the log already.
+    /// Kafka's idempotence checks. Returns `Some` if the batch is a duplicate.
     fn check(&self, facts: &Facts) -> Result<Option<Appended>, AppendError> {
         match &facts.writer {
             Writer::Nobody => Ok(None),
@@ -191,7 +193,7 @@ impl State {
         self.roll(base_offset, config, now_ms);
     }
 
-    /// The active segment takes no more; a new one follows it. It has no file before its first flush.
+    /// Rolls a new active segment. Its file is created by its first flush.
     pub(super) fn roll(&mut self, base_offset: i64, config: &LogConfig, now_ms: i64) {
         let is_unused = |open: &crate::segment::Open| matches!(open.on_disk, OnDisk::Nothing);
         if self.active().bytes == 0 && self.active().open.as_deref().is_some_and(is_unused) {
@@ -199,8 +201,8 @@ impl State {
         }
         self.first_open = self.first_open.min(self.segments.len());
         let mut segment = Segment::fresh(base_offset, config, now_ms);
-        // The file that says what every producer wrote last before this offset. Taken now: it goes on changing.
-        segment.open.as_mut().expect("just made").snapshot = Some(self.producers.to_snapshot());
+        // Take the producer snapshot for this base offset now, because the state keeps changing.
+        segment.open.as_mut().expect("a new segment is open").snapshot = Some(self.producers.to_snapshot());
         self.segments.push(segment);
     }
 
@@ -219,7 +221,7 @@ impl State {
         let segment = self.segments.last_mut().expect("a log has a segment");
         let open = segment.open.as_mut().expect("the active segment is open");
         let end = open.tail.end().end;
-        assert_eq!(end.position, segment.bytes, "content is where the tail says");
+        assert_eq!(end.position, segment.bytes, "the tail must end where the segment ends");
         let mut latest = segment.latest;
         latest.see(facts);
         open.tail.push(batch, facts.base_offset..facts.last_offset + 1, latest, |copy| {
@@ -241,9 +243,9 @@ impl Facts {
     fn of_whole(bytes: &[u8], offsets: Offsets) -> Result<Self, AppendError> {
         let entry = Entry::parse(bytes).map_err(|error| AppendError::NotABatch(reason(&error)))?;
         if entry.stored().len() != bytes.len() {
-            return Err(AppendError::NotABatch("bytes follow it"));
+            return Err(AppendError::NotABatch("trailing bytes after the batch"));
         }
-        // Only another leader's log may hold messages of before there were batches.
+        // Only replicated data may contain legacy messages (magic 0 or 1).
         if entry.magic() != 2 && offsets == Offsets::Assign {
             return Err(AppendError::NotABatch("its magic is not 2"));
         }
@@ -255,7 +257,7 @@ impl Facts {
         let delta = self.last_offset - self.base_offset;
         self.base_offset = end_offset;
         let last_offset = end_offset.checked_add(delta).filter(|last| *last < i64::MAX);
-        self.last_offset = last_offset.ok_or(AppendError::NotABatch("no offsets are left"))?;
+        self.last_offset = last_offset.ok_or(AppendError::NotABatch("the log's offsets are exhausted"))?;
         self.leader_epoch = stamp.leader_epoch;
         self.max_timestamp = stamp.log_append_time.unwrap_or(self.max_timestamp);
         Ok(())
@@ -264,9 +266,9 @@ impl Facts {
 
 fn reason(error: &BatchError) -> &'static str {
     match error {
-        BatchError::TooShort => "it ends too early",
-        BatchError::BadLength(_) => "no batch has this length",
+        BatchError::TooShort => "the batch is truncated",
+        BatchError::BadLength(_) => "invalid batch length",
         BatchError::BadMagic(_) | BatchError::BadMessage => "its magic is not 2",
-        BatchError::BadCrc { .. } => "its checksum is wrong",
+        BatchError::BadCrc { .. } => "checksum mismatch",
     }
 }

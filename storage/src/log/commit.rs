@@ -1,5 +1,5 @@
-//! A log's part in its core's [commit log](crate::commit_log). Batches that go there are durable with their group,
-//! and stay in the tail until they are written to their segment.
+//! A log's side of its core's [commit log](crate::commit_log). Batches sent there become durable with their
+//! group, and stay in the tail until they are written to their segment.
 
 use std::cell::Cell;
 use std::rc::{Rc, Weak};
@@ -14,15 +14,15 @@ use crate::segment::{Mark, Open};
 pub(super) struct Committer {
     pub(super) commit_log: Rc<CommitLog>,
     membership: Membership,
-    /// The segment and the end of what is in a group that has not completed.
+    /// The segment's base offset and the end of the batches staged in a group that has not completed.
     staged: Cell<Option<(i64, Mark)>>,
-    /// Commit logs may hold batches of this log up to here.
+    /// Commit logs may hold this log's batches up to this offset.
     committed_offset: Cell<i64>,
 }
 
 impl Log {
-    /// From now on flushes may use this commit log. Only for a log whose topic has an id, and that fsyncs at all.
-    /// A log keeps the first one that it was given.
+    /// Lets future flushes use `commit_log`. Has no effect unless the topic has an id and the log uses
+    /// [`Durability::Synced`]. A log keeps the first commit log that it is given.
     pub fn commit_with(self: &Rc<Self>, commit_log: Rc<CommitLog>) {
         if !self.dir.topic_id.is_zero() && self.config().durability == Durability::Synced {
             let log: Weak<Self> = Rc::downgrade(self);
@@ -39,12 +39,12 @@ impl Log {
         self.committer.get().map(|committer| &committer.commit_log)
     }
 
-    /// Bytes of the batches that are not durable.
+    /// Size of the batches that are not durable yet.
     pub(crate) fn pending_bytes(&self) -> usize {
         self.state.borrow().open_segments().map(|segment| segment.pending_bytes()).sum()
     }
 
-    /// Puts the pending batches into the commit log's next group, unless they are more than `bytes_max`.
+    /// Stages the pending batches in the commit log's next group, unless they exceed `bytes_max`.
     pub(crate) fn stage(&self, bytes_max: usize) -> Staging {
         let Some(committer) = self.committer.get().filter(|_| self.needs_flush()) else {
             return Staging::Refused;
@@ -71,8 +71,8 @@ impl Log {
         FrameHead { topic_id: self.dir.topic_id, partition: self.dir.partition, follows, bytes }
     }
 
-    /// What was taken back or is truncated may be in a commit log. It is revoked there before others get those
-    /// offsets.
+    /// Revokes rolled-back or truncated batches from `end_offset` on that may be in a commit log. Must
+    /// complete before those offsets are reused.
     pub(super) async fn revoke(&self, end_offset: i64) -> Result<(), Error> {
         if let Some(committer) = self.committer.get().filter(|it| it.committed_offset.get() > end_offset) {
             self.write_revocation(end_offset).await?;
@@ -81,11 +81,11 @@ impl Log {
         Ok(())
     }
 
-    /// For a log that was closed and is to be opened again in this run. Its successor does not know what this
-    /// commit log holds, so a crash would bring back what it truncates. Does nothing if the log's own files
-    /// lack something.
+    /// Revokes all batches of a closed log that will be reopened in this run. The reopened log does not know
+    /// what the commit log holds, so a crash would otherwise restore data that it truncates. Does nothing if
+    /// the log's own files are incomplete.
     pub async fn revoke_committed(&self) -> Result<(), Error> {
-        assert!(self.is_running(Activity::End), "nothing more goes to the commit log");
+        assert!(self.is_running(Activity::End), "the log must be closed before its batches are revoked");
         if self.needs_commit_log() { Ok(()) } else { self.revoke(0).await }
     }
 
@@ -94,12 +94,13 @@ impl Log {
         commit_log.revoke(self.frame_head(end_offset, 0)).await
     }
 
-    /// Lets the commit log account for the tail, and plan its write. After `was_written` its age begins again.
+    /// Reports the tail's size to the commit log, which schedules its write-back. `was_written` resets the
+    /// tail's age.
     pub(super) fn report_tail(&self, was_written: bool) {
         let Some(committer) = self.committer.get() else { return };
         let mut size = TailSize { is_being_written: self.is_running(Activity::Write), ..TailSize::default() };
         let state = self.state.borrow();
-        // What a fenced log holds cannot be written.
+        // A fenced log's tail can never be written, so it is not counted.
         let opens = state.open_segments().filter_map(|segment| segment.open.as_deref());
         for open in opens.filter(|open| state.fence.is_none() && open.unwritten_bytes() > 0) {
             size.unwritten_bytes += open.unwritten_bytes();
@@ -108,7 +109,7 @@ impl Log {
         committer.commit_log.track(&committer.membership, size, was_written);
     }
 
-    /// The log is dropped.
+    /// Deregisters the log from the commit log when the log is dropped.
     pub(super) fn leave_commit_log(&self) {
         let Some(committer) = self.committer.get() else { return };
         committer.commit_log.track(&committer.membership, TailSize::default(), true);
@@ -119,8 +120,8 @@ impl Log {
 }
 
 impl State {
-    /// The segment whose pending batches may go to the commit log. Its file has to be open and have space reserved
-    /// for them, so that writing them later cannot meet a full disk.
+    /// The segment whose pending batches may go to the commit log. Its file must be open and preallocated for
+    /// them, so that the later write-back cannot hit a full disk.
     fn stageable(&self) -> Option<(i64, &Open)> {
         if self.has_remains || self.activities.has_any(&[Activity::Truncate, Activity::End]) {
             return None;
@@ -135,12 +136,12 @@ impl State {
 
 impl Member for Log {
     fn membership(&self) -> &Membership {
-        &self.committer.get().expect("it is known by its membership").membership
+        &self.committer.get().expect("a member log has a commit log").membership
     }
 
     fn complete_commit(&self, outcome: &Result<(), Error>) -> i64 {
         let staged = self.committer.get().and_then(|committer| committer.staged.take());
-        let (base_offset, mark) = staged.expect("it was staged");
+        let (base_offset, mark) = staged.expect("the log has staged batches");
         match outcome {
             _ if self.state.borrow().fence.is_some() => {}
             Ok(()) => self.advance_durable(base_offset, mark),
@@ -173,6 +174,6 @@ impl Member for Log {
 
 impl Flushed {
     pub(crate) fn committed(batches: usize, bytes: usize) -> Self {
-        Self { batches: u32::try_from(batches).expect("fewer than its bytes"), bytes: bytes as u64 }
+        Self { batches: u32::try_from(batches).expect("the batch count fits in u32"), bytes: bytes as u64 }
     }
 }

@@ -1,4 +1,4 @@
-//! Compact: goes through sealed segments, writes what is left of them into new ones, and puts those in their place.
+//! Runs a compaction: reads sealed segments, writes the retained records to new segments and swaps those in.
 
 mod swap;
 mod windows;
@@ -29,7 +29,7 @@ use crate::segment::Segment;
 use crate::segment::aborted_index::AbortedTransaction;
 
 impl Log {
-    /// What whoever decides about compaction has to know.
+    /// The state needed to decide whether to compact this log.
     pub fn compaction_facts(&self) -> Facts {
         let (start_offset, stable_offset) = {
             let state = self.state.borrow();
@@ -39,7 +39,7 @@ impl Log {
         Facts { segments: self.segments(), start_offset, stable_offset }
     }
 
-    /// The earliest of the first timestamps of sealed segments that hold offsets of `[from, end)`.
+    /// The earliest first-batch timestamp among the sealed segments that overlap `[from, end)`.
     pub fn first_timestamp(
         self: &Rc<Self>,
         from: i64,
@@ -54,15 +54,15 @@ impl Log {
                 let file =
                     log.disk.open(&path, Mode::Direct).await.map_err(|error| Error::opening(&path, error))?;
                 let found = first_timestamp(&*file, &path).await?;
-                // Kafka: what has no time is not overdue.
+                // Kafka: a segment without a timestamp is never overdue for compaction.
                 first = first.into_iter().chain((found > 0).then_some(found)).min();
             }
             Ok(first)
         })
     }
 
-    /// Goes through the log up to the end of what the task says, or as far as the memory for keys reaches. One at a
-    /// time. What it wrote in vain, if it fails or the log ends, is removed.
+    /// Compacts the log up to the end of the task's range, or as far as the key map's memory allows. Only one
+    /// compaction runs at a time. Partial output is removed if it fails or the log is closed.
     pub fn compact(
         self: &Rc<Self>,
         task: Task,
@@ -71,7 +71,8 @@ impl Log {
         self.compact_expiring(task.now_ms, task, means)
     }
 
-    /// As [`Self::compact`], but tombstones and markers go only if their delete horizon is `expired_ms` or earlier.
+    /// As [`Self::compact`], but removes tombstones and markers only if their delete horizon is `expired_ms`
+    /// or earlier.
     pub fn compact_expiring(
         self: &Rc<Self>,
         expired_ms: i64,
@@ -83,12 +84,12 @@ impl Log {
             log.waiting.until(|| !log.is_running(Activity::Truncate)).await;
             log.may_compact()?;
             let Some(_running) = log.try_begin(Activity::Compact) else {
-                return Err(Error::Fenced("a compaction is under way".to_owned()));
+                return Err(Error::Fenced("a compaction is already in progress".to_owned()));
             };
             let mut compaction =
                 Compaction { log: &log, expired_ms, task, means, done: Compacted::default() };
             match compaction.run().await {
-                // Nothing is wrong: later there may be less to do.
+                // A truncation aborted the compaction, which is not a failure.
                 Err(_) if log.is_running(Activity::Truncate) => {}
                 ended => ended?,
             }
@@ -102,13 +103,13 @@ impl Log {
             Some(fence) => Err(fence.clone()),
             None if state.activities.has(Activity::End) => Err(being_closed()),
             None if state.activities.has(Activity::Truncate) => {
-                Err(Error::Fenced("the log is being cut back".to_owned()))
+                Err(Error::Fenced("the log is being truncated".to_owned()))
             }
             None => Ok(()),
         }
     }
 
-    /// Somebody looks into segments that compaction may replace meanwhile: then he looks again.
+    /// Runs `read`, and repeats it if segment files were swapped meanwhile.
     pub(super) async fn steadily<T>(&self, look: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
         loop {
             self.waiting.until(|| !self.is_running(Activity::Swap)).await;
@@ -161,7 +162,7 @@ impl Compaction<'_> {
                 self.remove_cleaned(sources[group.start].base_offset).await;
             }
             rewrite = match cleaned {
-                // The log's start moved on meanwhile; that work was in vain.
+                // The log start offset has moved past this group, so its output is no longer needed.
                 Err(_) if self.log.state.borrow().segment(sources[group.start].base_offset).is_none() => {
                     return Ok(());
                 }
@@ -171,7 +172,7 @@ impl Compaction<'_> {
         self.done.first_dirty = next_offset;
         self.done.records_read = rewrite.records_read;
         self.done.records_kept = rewrite.records_kept;
-        // Giving back much memory takes long, too.
+        // Freeing a large key map is slow too.
         self.offload(move || drop(rewrite)).await;
         Ok(())
     }
@@ -180,7 +181,7 @@ impl Compaction<'_> {
         self.log.aborted_transactions(from, before).await
     }
 
-    /// The newest offsets of the keys of the dirty part, or of as much of it as there is memory for.
+    /// Builds the key map for the dirty section, or for as much of it as fits in memory.
     async fn gather(&mut self, sources: &[Source]) -> Result<KeyOffsets, Error> {
         let (from, end) = (self.task.cleanable.first_dirty, self.task.cleanable.end);
         let dirty = &sources[sources.partition_point(|source| source.next_offset <= from)..];
@@ -210,7 +211,7 @@ impl Compaction<'_> {
                     return Ok(gather.keys);
                 }
             }
-            // Nothing lies between its last batch and the next segment.
+            // No records exist between this segment's last batch and the next segment.
             gather.keys.reached(source.next_offset);
         }
         Ok(gather.keys)
@@ -218,7 +219,7 @@ impl Compaction<'_> {
 }
 
 impl Compaction<'_> {
-    /// Writes what is left of neighbouring segments into one, and puts it in their place.
+    /// Writes the retained records of adjacent segments into one new segment, and swaps it in.
     async fn clean(&mut self, group: &[Source], mut rewrite: Rewrite) -> Result<Rewrite, Error> {
         let config = self.log.config();
         let base_offset = group[0].base_offset;
@@ -250,7 +251,7 @@ impl Compaction<'_> {
         self.done.bytes_before += before;
         self.done.bytes_after += u64::from(made.bytes);
         if group.len() == 1 && !made.is_changed {
-            // It would be what it is.
+            // The output is identical to the input, so discard it.
             self.remove_cleaned(base_offset).await;
             return Ok(rewrite);
         }
@@ -262,7 +263,8 @@ impl Compaction<'_> {
         Ok(rewrite)
     }
 
-    /// The segment's indexes, beside its log. The one of aborted transactions also where it has become empty.
+    /// Writes the new segment's indexes. The aborted transaction index is written even if it has become
+    /// empty.
     async fn write_indexes(&self, base_offset: i64, encoded: EncodedIndexes) -> Result<(), Error> {
         let folder = self.log.dir.folder();
         let had_aborted = !read_aborted(&*self.log.disk, &folder, base_offset).await?.is_empty();
@@ -287,14 +289,15 @@ impl Compaction<'_> {
         file.sync().await.map_err(failed)
     }
 
-    /// Best effort: what stays is removed by the next opening.
+    /// Removes the `.cleaned` files, best effort. The next open removes any that remain.
     async fn remove_cleaned(&self, base_offset: i64) {
         for file in FILES {
             let _ = self.log.disk.remove(&format!("{}{CLEANED}", self.log.path(base_offset, file))).await;
         }
     }
 
-    /// What an earlier run has put in place: only then may there be other files of that name.
+    /// Marks the journal's pending lines from an earlier run as complete. Only then may new `.cleaned` files
+    /// use the same names.
     async fn finish_journal(&self) -> Result<(), Error> {
         let mut lines = self.log.read_journal().await?;
         if lines.iter().any(|line| line.is_pending) {
@@ -315,7 +318,8 @@ impl Compaction<'_> {
         self.pause(bytes).await
     }
 
-    /// So many bytes more were moved: others get their turn. Ends what is no longer wanted, however long the pause.
+    /// Yields and throttles after `bytes` of I/O. Fails as soon as the compaction has to abort, even during a
+    /// long pause.
     async fn pause(&self, bytes: u64) -> Result<(), Error> {
         let mut pausing = (self.means.pause)(bytes);
         let mut ended = pin!(self.log.waiting.until(|| self.log.may_compact().is_err()));
@@ -328,22 +332,22 @@ impl Compaction<'_> {
         self.log.may_compact()
     }
 
-    /// Computes elsewhere.
+    /// Runs `work` through the caller's `offload` hook and returns its result.
     async fn offload<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         let slot = Arc::new(Mutex::new(None));
         let theirs = Arc::clone(&slot);
         let job: Job = Box::new(move || {
             let result = work();
-            *theirs.lock().expect("held only to put the result there") = Some(result);
+            *theirs.lock().expect("the result lock is not poisoned") = Some(result);
         });
         (self.means.offload)(job).await;
-        let result = slot.lock().expect("held only to put the result there").take();
-        result.expect("the job was done")
+        let result = slot.lock().expect("the result lock is not poisoned").take();
+        result.expect("the offloaded job has run")
     }
 }
 
 impl State {
-    /// Where the first segment begins that still changes.
+    /// The base offset of the first unsealed segment.
     fn sealed_end(&self) -> i64 {
         let open = self.segments.iter().find(|segment| segment.open.is_some());
         open.map_or(self.end_offset, |open| open.base_offset)
@@ -362,7 +366,7 @@ impl State {
     }
 }
 
-/// A new segment's file.
+/// The `.log.cleaned` file of a new segment.
 struct Target {
     file: Rc<dyn File>,
     path: String,
@@ -374,7 +378,7 @@ impl Target {
         let path = format!("{}{CLEANED}", log.path(base_offset, SegmentFile::Log));
         let file =
             log.disk.open(&path, Mode::DirectCreate).await.map_err(|error| Error::opening(&path, error))?;
-        // One that was given up may lie there.
+        // An aborted compaction may have left data in the file.
         file.truncate(0).await.map_err(|error| Error::io(&path, error))?;
         Ok(Self { file, path, position: 0 })
     }
@@ -382,8 +386,8 @@ impl Target {
     async fn write(&mut self, data: Bytes) -> Result<u64, Error> {
         let bytes = data.len() as u64;
         if bytes > 0 {
-            // A device that is to flush one write flushes all it was given: what had gathered here would be waited for by
-            // whoever appends.
+            // Make each write durable. A device cache flush covers all earlier writes, so appends would
+            // otherwise wait for accumulated compaction output.
             let written = self.file.write_at(self.position, data, Sync::Durable, Class::Background).await;
             written.map_err(|error| Error::io(&self.path, error))?;
             self.position += bytes;
@@ -391,7 +395,7 @@ impl Target {
         Ok(bytes)
     }
 
-    /// Cuts it to its content, on stable storage.
+    /// Truncates the file to its content and fsyncs it.
     async fn finish(self, bytes: u32) -> Result<(), Error> {
         let failed = |error| Error::io(&self.path, error);
         self.file.truncate(bytes.into()).await.map_err(failed)?;

@@ -1,5 +1,4 @@
-//! How a log, or the older part of it, comes to an end: the start moves on, a checkpoint is taken, the log is
-//! closed or deleted.
+//! Advancing the log start offset, checkpointing, closing and deleting a log.
 
 use std::io;
 use std::num::NonZero;
@@ -21,9 +20,9 @@ use crate::producers::Producers;
 use crate::segment::{Latest, OnDisk, Segment};
 
 impl Log {
-    /// The log now starts at `offset`, which has to be durable: DeleteRecords and retention. Segments wholly below
-    /// it leave the log at once and the disk with the next upkeep. Returns the new start, which is the old one
-    /// if that is higher.
+    /// Advances the log start offset to `offset`, which must be durable, for DeleteRecords and retention.
+    /// Segments entirely below it leave the log immediately and the disk with the next maintenance run.
+    /// Returns the resulting start offset, which never decreases.
     pub fn delete_before(&self, offset: i64, now_ms: i64) -> Result<i64, Error> {
         let config = self.config();
         let mut state = self.state.borrow_mut();
@@ -37,15 +36,16 @@ impl Log {
         (state.start_offset, state.start_moved_ms) = (offset, now_ms);
         state.epochs_changed |= state.epochs.truncate_start(offset);
         if offset == state.end_offset && state.active().bytes > 0 {
-            // Kafka: the active segment goes too, and an empty one says where the log goes on.
+            // Kafka: the active segment is deleted too, and an empty one preserves the log end offset.
             state.roll(offset, &config, now_ms);
         }
         state.doom_segments(now_ms);
         Ok(offset)
     }
 
-    /// What a catalogue should say of this log, as of what is on stable storage now. Not clean: a crash may follow.
-    /// [`Self::upkeep`] then saves the aborted transactions that it counts; a crash before that costs the next opening time.
+    /// Returns a catalogue entry for the data that is on stable storage now. The entry is not clean, since a
+    /// crash may follow. [`Self::maintain`] then saves the aborted transactions that the entry counts; a
+    /// crash before that only slows down the next open.
     pub fn checkpoint(&self) -> Entry {
         if let Some(open) = &mut self.state.borrow_mut().active_mut().open {
             open.aborted_due = open.indexes.aborted.entries().len();
@@ -53,8 +53,9 @@ impl Log {
         self.entry(false)
     }
 
-    /// Makes everything durable and leaves the files as Kafka would: cut to size, with indexes, epochs and a
-    /// snapshot of producers. The log takes nothing more. The entry it returns is clean.
+    /// Makes everything durable and leaves the files as Kafka would: truncated to their content, with
+    /// indexes, leader epochs and a producer snapshot. The log accepts no more appends. Returns a clean
+    /// catalogue entry.
     pub fn close(self: &Rc<Self>) -> LocalFuture<'static, Result<Entry, Error>> {
         let log = Rc::clone(self);
         Box::pin(async move {
@@ -93,7 +94,8 @@ impl Log {
         Ok(())
     }
 
-    /// As sealing, but the segment goes on when the log is opened again.
+    /// Trims the active segment and writes its indexes, as sealing does, but the segment stays active when
+    /// the log is reopened.
     async fn leave_active(&self, base_offset: i64) -> Result<(), Error> {
         self.fill_indexes(base_offset).await?;
         let (file, bytes) = {
@@ -113,7 +115,7 @@ impl Log {
         self.write_indexes(base_offset, i64::MAX).await
     }
 
-    /// Kafka: a snapshot at the log's end, so that the next start replays nothing.
+    /// Kafka: write a producer snapshot at the log end offset, so that the next startup replays nothing.
     async fn save_last_snapshot(&self) -> Result<(), Error> {
         let (end_offset, snapshot, stray) = {
             let state = self.state.borrow();
@@ -137,12 +139,13 @@ impl Log {
         open.is_some_and(|open| matches!(open.on_disk, OnDisk::Untouched))
     }
 
-    /// Takes the log out of use: its folder is renamed away, durably, and is then no partition any more. `id` makes
-    /// the name unique. What is left to do is to step through the [`Removal`], now or after a restart.
+    /// Takes the log out of use by durably renaming its directory with a `-delete` suffix. `id` makes the
+    /// name unique. The caller then steps through the [`Removal`], now or after a restart.
     pub fn delete(self: &Rc<Self>, id: Uuid) -> LocalFuture<'static, Result<Removal, Error>> {
         let log = Rc::clone(self);
         Box::pin(async move {
-            // Order: those who hear of the fence see that it is no failure.
+            // Order: start closing before fencing, so that waiters woken by the fence do not treat it as a
+            // failure.
             let ended = log.begin_ending();
             log.fence(&Error::Fenced("the log was deleted".to_owned()));
             log.state.borrow_mut().forget_unsynced();
@@ -171,7 +174,7 @@ impl Log {
             if state.doomed_unsynced.is_empty() {
                 entry.recovery.offset = state.start_offset;
             } else {
-                // Nothing of it is known to last.
+                // None of the log's data is known to be durable.
                 entry.log_start_offset = 0;
             }
             entry.set_epochs(state.epochs.entries());
@@ -179,7 +182,7 @@ impl Log {
         }
         state.describe_segments(&mut entry);
         let offset = entry.recovery.offset;
-        // The start may be ahead of what a power cut leaves.
+        // The in-memory start offset may be beyond the data that survives a power loss.
         entry.log_start_offset = state.start_offset.min(offset);
         let epochs: Vec<EpochStart> =
             state.epochs.entries().iter().filter(|epoch| epoch.start_offset <= offset).copied().collect();
@@ -193,8 +196,9 @@ impl Log {
 }
 
 impl State {
-    /// Takes segments wholly below the start out of the log, unless compaction is just replacing some: then it does
-    /// that afterwards. One with a tail stays until that is written: a crash must not find a gap behind its file.
+    /// Removes the segments entirely below the log start offset from the log. While compaction is replacing
+    /// segments this does nothing, and compaction calls it afterwards. A segment with a tail stays until the
+    /// tail is written, so that a crash leaves no gap after its file.
     pub(super) fn doom_segments(&mut self, now_ms: i64) {
         if self.activities.has(Activity::Replace) {
             return;
@@ -219,7 +223,7 @@ impl State {
         }
     }
 
-    /// It went with its log.
+    /// Discards the unwritten and unsynced data of a log that is being deleted.
     fn forget_unsynced(&mut self) {
         self.has_remains = false;
         self.doomed_unsynced.clear();
@@ -230,13 +234,14 @@ impl State {
         }
     }
 
-    /// Lists segments up to the one that is not yet all on stable storage, and that one as far as it is.
+    /// Adds the segments to `entry`, up to and including the fsynced part of the first one that is not fully
+    /// fsynced.
     fn describe_segments(&self, entry: &mut Entry) {
         let unsynced = self.segments.iter().position(|segment| {
             segment.open.as_ref().is_some_and(|open| open.synced.end.position < segment.bytes)
         });
         let last = unsynced.unwrap_or(self.segments.len() - 1);
-        // A segment without a file is none yet, unless nothing else says where the log goes on.
+        // A segment without a file is omitted, unless it is the only record of where the log continues.
         let is_there = |segment: &Segment| {
             segment.open.as_ref().is_none_or(|open| !matches!(open.on_disk, OnDisk::Nothing))
         };
@@ -256,7 +261,7 @@ impl State {
             recovery.open.as_ref().map_or(0, |open| open.room.reserved).max(described.bytes.into());
     }
 
-    /// Producers without the batches from `offset` on; None if there are none such.
+    /// The producer state without the batches from `offset` on, or `None` if no such batch affected it.
     fn producers_before(&self, offset: i64) -> Option<Producers> {
         let mut later = self.undo.iter().rev().take_while(|undo| undo.last_offset >= offset).peekable();
         later.peek()?;
@@ -284,7 +289,7 @@ impl Segment {
         let mark = open.synced;
         let aborted =
             open.indexes.aborted.entries().partition_point(|entry| entry.last_offset < mark.end.offset);
-        let count = |entries: usize| u32::try_from(entries).expect("fewer than a segment's bytes");
+        let count = |entries: usize| u32::try_from(entries).expect("the entry count fits in u32");
         catalogue::Segment {
             first_timestamp: open.first_timestamp,
             offset_index_entries: count(open.indexes.offsets.len()),

@@ -1,4 +1,4 @@
-//! Files of a log as they are needed: created with the first flush, opened with the first use.
+//! Lazy access to a log's files: a segment file is created by its first flush and opened on first use.
 
 use std::collections::VecDeque;
 use std::io;
@@ -18,11 +18,11 @@ use crate::segment::offset_index::OffsetIndex;
 use crate::segment::time_index::TimeIndex;
 use crate::segment::{Indexes, OnDisk, Padded, Segment};
 
-/// A sealed segment that somebody reads.
+/// A sealed segment that is open for reading.
 pub(super) struct Reader {
     pub(super) base_offset: i64,
     pub(super) file: Rc<dyn File>,
-    /// With entries far apart: what is read at once is large, and such segments are many.
+    /// A thinned-out offset index, because reads are large and there are many sealed segments.
     pub(super) offsets: OffsetIndex,
 }
 
@@ -45,7 +45,7 @@ impl Reader {
     }
 }
 
-/// Those used last, the latest at the back.
+/// An LRU cache of readers, most recently used last.
 #[derive(Default)]
 pub(super) struct Readers {
     slots: VecDeque<Rc<Reader>>,
@@ -73,7 +73,7 @@ impl Readers {
 }
 
 impl Log {
-    /// Makes the file of a segment that has something to write ready for it: its last block is in memory.
+    /// Prepares a segment's file for writing: creates or opens it, and loads its last partial block.
     pub(super) async fn prepare_file(&self, base_offset: i64) -> Result<(), Error> {
         let is_new = {
             let state = self.state.borrow();
@@ -92,7 +92,7 @@ impl Log {
             let read = file.read_at(u64::from(missing.start), bytes, Class::Append).await;
             let read = read.map_err(|error| Error::io(&path, error))?;
             if read.len() < bytes {
-                return Err(Damage::new(missing.start as usize + read.len(), "the file ends here").at(&path));
+                return Err(Damage::new(missing.start as usize + read.len(), "unexpected end of file").at(&path));
             }
             let mut state = self.state.borrow_mut();
             if let Some(open) = state.open_mut(base_offset) {
@@ -102,9 +102,9 @@ impl Log {
         Ok(())
     }
 
-    /// Creates a segment's file, and the log's folder if it is the first.
+    /// Creates a segment's file, and the log's directory if needed.
     pub(super) async fn create(&self, base_offset: i64) -> Result<Rc<dyn File>, Error> {
-        // Two that create the same file would cut what the other wrote.
+        // Two tasks creating the same file concurrently would truncate each other's writes.
         let _running = self.begin(Activity::Open).await?;
         match self.ready_file(base_offset)? {
             Some(file) => Ok(file),
@@ -119,7 +119,7 @@ impl Log {
     }
 
     async fn create_alone(&self, base_offset: i64) -> Result<Rc<dyn File>, Error> {
-        // Order: a segment's existence says that everything before it is on stable storage.
+        // Order: the existence of a segment file implies that all earlier data is on stable storage.
         self.sync_durable().await?;
         self.trim_before(base_offset).await?;
         let folder = self.dir.folder();
@@ -129,7 +129,7 @@ impl Log {
         let file =
             self.disk.open(&path, Mode::DirectCreate).await.map_err(|error| Error::opening(&path, error))?;
         if file.len().await.map_err(failed)? > 0 {
-            // Left over from an append that was taken back.
+            // The data is left over from an append that was rolled back.
             self.cut_to(&*file, 0).await.map_err(failed)?;
         }
         self.disk.sync_dir(&folder).await.map_err(failed)?;
@@ -140,8 +140,8 @@ impl Log {
         Ok(file)
     }
 
-    /// Truncates earlier segments to their content. After a crash Apache Kafka takes zeros behind a segment's last
-    /// batch for corruption, and deletes all later segments.
+    /// Truncates earlier segments to their content. After a crash, Apache Kafka treats zeros after a
+    /// segment's last batch as corruption and deletes all later segments.
     async fn trim_before(&self, base_offset: i64) -> Result<(), Error> {
         let padded: Vec<Padded> = {
             let state = self.state.borrow();
@@ -170,13 +170,12 @@ impl Log {
         Ok(())
     }
 
-    /// The file of an open segment that has one. The first time, what the disk holds is compared with
-    /// what the catalogue said.
+    /// Returns the file of an unsealed segment. On first use, checks the file's length against the catalogue.
     pub(super) async fn open_file(&self, base_offset: i64) -> Result<Rc<dyn File>, Error> {
         if let Some(file) = self.ready_file(base_offset)? {
             return Ok(file);
         }
-        // One who comes second would take what the first has written meanwhile for damage.
+        // A concurrent second open would mistake the first one's new writes for corruption.
         let _running = self.begin(Activity::Open).await?;
         if let Some(file) = self.ready_file(base_offset)? {
             return Ok(file);
@@ -189,8 +188,8 @@ impl Log {
         let file = self.disk.open(&path, Mode::Direct).await.map_err(|error| Error::opening(&path, error))?;
         let len = file.len().await.map_err(|error| Error::io(&path, error))?;
         if len != u64::from(bytes) {
-            let position = usize::try_from(len.min(u64::from(bytes))).expect("a position in a segment");
-            let found = format!("{len} bytes where a clean end left {bytes}");
+            let position = usize::try_from(len.min(u64::from(bytes))).expect("a segment position fits in usize");
+            let found = format!("the file has {len} bytes, but had {bytes} at the last clean shutdown");
             return Err(Damage::new(position, found).at(&path));
         }
         let config = self.config();
@@ -201,7 +200,7 @@ impl Log {
         Ok(segment.take_in(file, loaded, first_timestamp, &config))
     }
 
-    /// A segment's indexes from their files, or made anew from its content.
+    /// Loads a segment's indexes from their files, or rebuilds them from its batches.
     async fn indexes(
         &self,
         file: &Rc<dyn File>,
@@ -218,7 +217,7 @@ impl Log {
         Ok(Indexes { aborted, ..made })
     }
 
-    /// The files of an index were whole and yet wrong: their entries are taken from the content instead.
+    /// Rebuilds the offset index from the segment's batches, after a well-formed index file proved wrong.
     pub(super) async fn remake_indexes(&self, base_offset: i64) -> Result<(), Error> {
         let swaps = self.swaps();
         let (file, is_open) = match self.is_open(base_offset) {
@@ -235,13 +234,13 @@ impl Log {
         if !is_open {
             state.readers.put(Rc::new(Reader::new(base_offset, file, &made.offsets)));
         } else if let Some(open) = state.open_mut(base_offset) {
-            // What was appended meanwhile is not in there. An index may lack entries.
+            // Batches appended meanwhile are not indexed, which is safe because an index may omit entries.
             open.indexes.offsets = made.offsets;
         }
         Ok(())
     }
 
-    /// A sealed segment's timestamps. Seldom asked for, so not kept.
+    /// Loads a sealed segment's time index. It is rarely needed and so not cached.
     pub(super) async fn times(&self, base_offset: i64) -> Result<TimeIndex, Error> {
         let reader = self.reader(base_offset).await?;
         let place = self.state.borrow().segment_place(base_offset).ok_or_else(|| gone(base_offset))?;
@@ -249,7 +248,7 @@ impl Log {
         Ok(self.indexes(&reader.file, &path, base_offset, place.bytes).await?.times)
     }
 
-    /// A sealed segment's file and where to look in it.
+    /// Returns the file and offset index of a sealed segment.
     pub(super) async fn reader(&self, base_offset: i64) -> Result<Rc<Reader>, Error> {
         let (known, bytes, swaps) = {
             let mut state = self.state.borrow_mut();
@@ -268,7 +267,7 @@ impl Log {
         let indexes = self.indexes(&file, &path, base_offset, bytes).await?;
         let reader = Rc::new(Reader::new(base_offset, file, &indexes.offsets));
         let mut state = self.state.borrow_mut();
-        // What was opened while names changed is for nobody else.
+        // Do not cache a file that was opened while segments were being swapped.
         if state.segment(base_offset).is_some()
             && state.activities.swaps() == swaps
             && !state.activities.has(Activity::Swap)
@@ -280,7 +279,8 @@ impl Log {
 }
 
 impl Segment {
-    /// Puts what was on disk in front of what was appended since the log was opened.
+    /// Attaches the opened file, and puts its loaded indexes before the entries added since the log was
+    /// opened.
     fn take_in(
         &mut self,
         file: Rc<dyn File>,
@@ -296,7 +296,8 @@ impl Segment {
     }
 }
 
-/// A segment's index files; None if one is missing or damaged, for then they are made anew.
+/// Reads a segment's index files. Returns `None` if the offset or time index is missing or corrupt and has to
+/// be rebuilt.
 pub(crate) async fn read_indexes(
     disk: &dyn Disk,
     folder: &str,
@@ -318,8 +319,8 @@ pub(crate) async fn read_indexes(
     Ok(Some(Indexes { offsets, times, aborted, ..Indexes::new(base_offset, config) }))
 }
 
-/// A segment's aborted transactions; most have none and no file. A damaged file is not made anew: that takes
-/// what was known of producers when the segment began.
+/// Reads a segment's aborted transaction index; most segments have no such file. A corrupt file is an error,
+/// because rebuilding it requires the producer state at the start of the segment.
 pub(crate) async fn read_aborted(
     disk: &dyn Disk,
     folder: &str,
@@ -341,9 +342,9 @@ fn gone(base_offset: i64) -> Error {
     Error::io(&segment_file_name(base_offset, SegmentFile::Log), io::ErrorKind::NotFound.into())
 }
 
-/// Content between two index entries of a sealed segment, in memory.
+/// The distance between in-memory index entries of a sealed segment.
 const READER_INTERVAL_BYTES: u32 = 64 << 10;
-/// Files and indexes of sealed segments that one log keeps open.
+/// The number of sealed segments whose files and indexes one log keeps open.
 const READERS_MAX: usize = 4;
-/// No index is larger; a longer file is damaged.
+/// An index file larger than this is corrupt.
 const INDEX_BYTES_MAX: usize = 256 << 20;

@@ -1,5 +1,6 @@
-//! Flush: pending batches become durable. A log does that in its core's group commit (`commit.rs`) or, here,
-//! directly in its segment. One flush runs at a time; what is appended meanwhile joins the next.
+//! Flushing makes pending batches durable, either through the core's group commit (`commit.rs`) or, in this
+//! file, by writing directly to the segment. One flush runs at a time; batches appended meanwhile join the
+//! next. The write and fsync rules that recovery relies on are at the top of `write.rs`.
 
 use std::rc::Rc;
 
@@ -12,16 +13,16 @@ use crate::disk::LocalFuture;
 use crate::format::SegmentFile;
 use crate::segment::Mark;
 
-/// What one flush made durable: nothing, if it failed.
+/// What one flush made durable. Zero if the flush failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flushed {
     pub batches: u32,
-    /// As written: whole blocks of a segment, or the batches alone in a commit log.
+    /// Bytes written: padded blocks for a segment write, or just the batches for a commit log.
     pub bytes: u64,
 }
 
 impl Log {
-    /// Whether something was appended that no running flush covers. If so, hand the log to a
+    /// Whether there are pending batches and a flush can start. If so, pass the log to a
     /// [`GroupCommit`](crate::group_commit::GroupCommit), or spawn [`Self::flush`].
     pub fn needs_flush(&self) -> bool {
         let state = self.state.borrow();
@@ -31,8 +32,8 @@ impl Log {
             && state.first_pending().is_some()
     }
 
-    /// Flushes until everything appended is durable. Returns at once if another flush runs. Do not cancel it:
-    /// that fences the log.
+    /// Flushes until all appended batches are durable. Returns immediately if another flush is running. Do
+    /// not cancel the future, because that fences the log.
     pub fn flush(self: &Rc<Self>) -> LocalFuture<'static, ()> {
         let log = Rc::clone(self);
         Box::pin(async move {
@@ -42,7 +43,7 @@ impl Log {
         })
     }
 
-    /// One step of [`Self::flush`], and what it made durable.
+    /// Runs one step of [`Self::flush`] and returns what it made durable.
     pub fn flush_once(self: &Rc<Self>) -> LocalFuture<'static, Flushed> {
         let log = Rc::clone(self);
         Box::pin(async move { log.flush_step().await })
@@ -57,7 +58,7 @@ impl Log {
         self.flush_directly().await
     }
 
-    /// Writes the oldest pending batches to their segment, with whatever its tail holds before them.
+    /// Writes the oldest pending batches to their segment, together with any earlier batches in its tail.
     pub(crate) async fn flush_directly(&self) -> Flushed {
         let running = self.needs_flush().then(|| self.try_begin(Activity::Flush));
         let Some(mut running) = running.flatten() else { return Flushed::default() };
@@ -67,7 +68,7 @@ impl Log {
                 Err(error) => self.fail_flush(&error),
             }
             match self.clear_remains().await {
-                // Else the next flush tries again, before it writes anything.
+                // After a transient error, the next flush retries the cleanup before it writes anything.
                 Err(error) if !error.passes() => self.fence(&error),
                 _ => {}
             }
@@ -84,7 +85,7 @@ impl Log {
         self.write_segment(base_offset, Extent::Pending).await
     }
 
-    /// For who ends or truncates the log: everything is in the segments' files, or was taken back.
+    /// Writes every batch to its segment file or rolls it back, before the log is closed or truncated.
     pub(super) async fn flush_to_segments(&self) -> Result<(), Error> {
         self.resume();
         loop {
@@ -102,7 +103,7 @@ impl Log {
         self.write_durable().await
     }
 
-    /// A segment is durable up to `mark`: readers may see it, and those who wait are woken.
+    /// Records that a segment is durable up to `mark`, which makes the data readable, and wakes the waiters.
     pub(super) fn advance_durable(&self, base_offset: i64, mark: Mark) {
         {
             let mut state = self.state.borrow_mut();
@@ -110,7 +111,7 @@ impl Log {
                 segment.set_durable(mark);
             }
             let before = std::mem::replace(&mut state.durable_offset, mark.end.offset);
-            assert!(before < mark.end.offset, "the durable offset only rises");
+            assert!(before < mark.end.offset, "the durable offset must increase");
             state.thin_undo(before);
             state.upkeep_refused = false;
             state.removal_refused = false;
@@ -118,15 +119,17 @@ impl Log {
         self.waiting.advance(mark.end.offset);
     }
 
-    /// After a lack of space, files or memory, the pending appends are taken back: those who wait for them get
-    /// the error, and the next append gets their offsets. Any other error fences the log.
+    /// Handles a failed flush. After a lack of space, file descriptors or memory, the pending appends are
+    /// rolled back: their waiters get the error, and the next append reuses their offsets. Any other error
+    /// fences the log.
     pub(super) fn fail_flush(&self, error: &Error) {
         if !error.passes() {
             return self.fence(error);
         }
         let durable_offset = {
             let mut state = self.state.borrow_mut();
-            // Other records under offsets that a follower has would split the replicas within one leader epoch.
+            // Reusing offsets that a follower has fetched would make the replicas diverge within one leader
+            // epoch.
             if state.replicated_offset > state.durable_offset && !state.activities.has(Activity::Truncate) {
                 state.is_stalled = true;
                 return;
@@ -139,24 +142,24 @@ impl Log {
         self.waiting.fail(durable_offset, false, &error);
     }
 
-    /// A flush found no space for batches that a follower has fetched. They stay pending and appends are refused
-    /// until [`Self::resume`].
+    /// Whether a flush found no space for batches that a follower has already fetched. They stay pending, and
+    /// appends are rejected until [`Self::resume`].
     pub fn is_stalled(&self) -> bool {
         self.state.borrow().is_stalled
     }
 
-    /// Lets the next flush try again.
+    /// Clears the stall, so that the next flush retries.
     pub fn resume(&self) {
         self.state.borrow_mut().is_stalled = false;
     }
 
-    /// Whatever reached the disk of appends that were taken back goes before others get their offsets, or a
-    /// crash could bring it back behind them.
+    /// Truncates or revokes any rolled-back data that reached the disk. This must happen before its offsets
+    /// are reused, or a crash could bring it back after the new batches.
     async fn clear_remains(&self) -> Result<(), Error> {
         if !self.state.borrow().has_remains {
             return Ok(());
         }
-        // Order: truncating the file gives up the space that is reserved for its tail.
+        // Order: write the tail first, because truncating the file releases the space preallocated for it.
         self.write_durable().await?;
         let last = {
             let state = self.state.borrow();
@@ -166,7 +169,8 @@ impl Log {
             files.last()
         };
         if let Some((base_offset, file, bytes)) = last {
-            // Order: not while upkeep reserves space, which would count on what the truncation gives up.
+            // Order: exclude preallocation by maintenance, which would rely on space that the truncation
+            // releases.
             let _opening = self.begin(Activity::Open).await?;
             let cut = self.cut_to(&*file, bytes).await;
             if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
@@ -181,12 +185,12 @@ impl Log {
 }
 
 impl State {
-    /// The first segment with batches that are not durable.
+    /// The base offset of the first segment with batches that are not durable.
     pub(super) fn first_pending(&self) -> Option<i64> {
         self.open_segments().find(|segment| segment.pending_bytes() > 0).map(|segment| segment.base_offset)
     }
 
-    /// Back to what is durable, as if nothing had been appended since.
+    /// Rolls back to the durable offset, as if nothing had been appended since.
     fn roll_back(&mut self) {
         let durable_offset = self.durable_offset;
         while self.segments.len() > 1 && self.active().base_offset > durable_offset {
@@ -195,7 +199,7 @@ impl State {
         self.first_open = self.first_open.min(self.segments.len() - 1);
         self.active_mut().roll_back();
         while self.undo.back().is_some_and(|undo| undo.last_offset >= durable_offset) {
-            let undo = self.undo.pop_back().expect("just seen");
+            let undo = self.undo.pop_back().expect("the undo log is not empty");
             if let Some(first) = undo.sequence.filter(|_| undo.before.is_none()) {
                 self.refuse_first(undo.producer_id, first);
             }
@@ -204,15 +208,16 @@ impl State {
         let epoch = self.epochs.latest();
         self.epochs_changed |= self.epochs.truncate_end(durable_offset);
         if let Some(epoch) = epoch {
-            // The leader is still the same one.
+            // The leader has not changed, so its epoch stays.
             self.epochs_changed |= self.epochs.assign(epoch, durable_offset);
         }
         self.end_offset = durable_offset;
         self.replicated_offset = 0;
     }
 
-    /// Durable batches are undone only for a checkpoint, and only back to the end of a segment write. That takes
-    /// each producer's first batch since then, so the others among those from `offset` on are dropped.
+    /// Drops unneeded undo entries from `offset` on. Durable batches are undone only for a checkpoint, and
+    /// only back to the end of a segment write, which needs just each producer's first batch after that
+    /// write.
     fn thin_undo(&mut self, offset: i64) {
         let from = self.undo.iter().rposition(|undo| undo.last_offset < offset).map_or(0, |at| at + 1);
         let mut kept = from;

@@ -1,5 +1,6 @@
-//! Upkeep that failed, and not for want of room. Whoever fails to write or to flush a `.log` fences the log at once. All else
-//! can be done again: the log has it in memory, and after a crash recovery has it from the batches.
+//! Maintenance jobs that failed for a reason other than a resource shortage. A failed write or fsync of a
+//! `.log` file fences the log immediately. Every other file can be written later: its content is in memory,
+//! and after a crash recovery rebuilds it from the batches.
 
 use super::upkeep::Job;
 use super::{Log, State};
@@ -7,14 +8,14 @@ use crate::Error;
 
 pub(super) struct Late {
     job: Job,
-    /// Until it is told.
+    /// The error, until it has been reported.
     error: Option<Error>,
     is_due: bool,
 }
 
 impl Log {
-    /// Upkeep that failed is due again: some time has passed, or there is more room. An append that goes well says so too of
-    /// what had no room.
+    /// Makes failed maintenance due again, after time has passed or space was freed. A successful append does
+    /// the same for jobs that failed for lack of space.
     pub fn retry_upkeep(&self) {
         let mut state = self.state.borrow_mut();
         let state = &mut *state;
@@ -29,7 +30,8 @@ impl Log {
         }
     }
 
-    /// Why upkeep is late. Whoever has it run is to say so; each file comes up once, until it is written.
+    /// Returns the errors of deferred maintenance jobs, for the caller to log. Each file is reported once
+    /// until it is written successfully.
     pub fn take_late(&self) -> Vec<Error> {
         let mut state = self.state.borrow_mut();
         let late = state.unusual.iter_mut().flat_map(|unusual| &mut unusual.late);
@@ -46,7 +48,7 @@ impl State {
         }
     }
 
-    /// It is done, or there is nothing to do any more.
+    /// Removes a job that has succeeded or is no longer needed from the deferred list.
     pub(super) fn is_over(&mut self, job: Job) {
         if let Some(unusual) = &mut self.unusual {
             unusual.late.retain(|late| late.job != job);

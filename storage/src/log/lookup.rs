@@ -1,4 +1,4 @@
-//! Offsets by timestamp, and the transactions that a reader of committed records must leave out.
+//! Looks up offsets by timestamp, and the aborted transactions that `read_committed` consumers must skip.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,7 +17,7 @@ use crate::format::{Damage, SegmentFile};
 use crate::segment::aborted_index::AbortedTransaction;
 use crate::segment::reader::{Step, Walk};
 
-/// A record found by its time.
+/// The result of a timestamp lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timestamped {
     pub timestamp: i64,
@@ -25,17 +25,17 @@ pub struct Timestamped {
     pub leader_epoch: i32,
 }
 
-/// Which record of a segment is wanted.
+/// The record to search for in a segment.
 #[derive(Clone, Copy)]
 enum Wanted {
-    /// The first as late as this.
+    /// The first record with this timestamp or a later one.
     AsLateAs(i64),
-    /// The first with exactly this.
+    /// The first record with exactly this timestamp.
     At(i64),
 }
 
 impl Log {
-    /// The first durable record whose timestamp is not before this one.
+    /// Finds the first durable record whose timestamp is at least `timestamp`.
     pub fn offset_for_timestamp(
         self: &Rc<Self>,
         timestamp: i64,
@@ -51,14 +51,14 @@ impl Log {
             if let Some(found) = self.search(place, offset, Wanted::AsLateAs(timestamp)).await? {
                 return Ok(Some(found));
             }
-            // What made the segment look late enough lies below the log's start.
+            // The segment's matching records are all below the log start offset.
             let Some(next) = place.next else { break };
             from = next;
         }
         Ok(None)
     }
 
-    /// The first durable record with the largest timestamp; None if no record has one.
+    /// Finds the first durable record with the largest timestamp. `None` if no record has a timestamp.
     pub fn max_timestamp(self: &Rc<Self>) -> LocalFuture<'static, Result<Option<Timestamped>, Error>> {
         let log = Rc::clone(self);
         Box::pin(async move { log.steadily(async || log.find_latest().await).await })
@@ -71,7 +71,8 @@ impl Log {
         if let Some(found) = self.search(place, offset, Wanted::At(largest)).await? {
             return Ok(Some(found));
         }
-        // It was that of a record below the log's start; only the start's segment can hold such.
+        // That timestamp belongs to a record below the log start offset, which is possible only in the first
+        // segment.
         let kept = self.largest_in(place, start).await?;
         let later = place.next.and_then(|next| self.largest_from(next));
         let later = later.filter(|(_, largest)| kept.is_none_or(|kept| kept.timestamp < *largest));
@@ -80,7 +81,7 @@ impl Log {
         self.search(place, offset, Wanted::At(largest)).await
     }
 
-    /// Aborted transactions that touch `[from, before)`. Their markers may lie behind it.
+    /// The aborted transactions that overlap `[from, before)`. Their markers may be beyond that range.
     pub fn aborted_transactions(
         self: &Rc<Self>,
         from: i64,
@@ -102,7 +103,8 @@ impl Log {
         Ok(found)
     }
 
-    /// Returns true if no later segment can hold another.
+    /// Adds one segment's matching aborted transactions to `found`. Returns true if no later segment can hold
+    /// more.
     async fn collect_aborted(
         &self,
         base_offset: i64,
@@ -138,7 +140,7 @@ impl Log {
         Ok(aborted.collect(from, before, found))
     }
 
-    /// Segments with their largest durable timestamps, oldest first.
+    /// Each segment's base offset, largest durable timestamp and next base offset, oldest first.
     fn durable_latest(&self) -> Vec<(i64, i64, Option<i64>)> {
         let state = self.state.borrow();
         let nexts = state.segments.iter().skip(1).map(|next| Some(next.base_offset)).chain([None]);
@@ -154,7 +156,8 @@ impl Log {
             .collect()
     }
 
-    /// The first segment from the one of `from` on whose largest timestamp will do.
+    /// The first segment, starting with the one that holds `from`, whose largest timestamp satisfies
+    /// `predicate`.
     fn next_with(&self, from: i64, will_do: impl Fn(i64) -> bool) -> Option<SegmentPlace> {
         let ahead =
             self.durable_latest().into_iter().filter(|(_, _, next)| next.is_none_or(|next| next > from));
@@ -163,7 +166,8 @@ impl Log {
         state.segment_place(base_offset)
     }
 
-    /// The largest timestamp noted of the segments from that of `from` on, and the first to have it.
+    /// The largest timestamp in the segments from the one that holds `from` on, and the first segment that
+    /// has it.
     fn largest_from(&self, from: i64) -> Option<(SegmentPlace, i64)> {
         let ahead =
             self.durable_latest().into_iter().filter(|(_, _, next)| next.is_none_or(|next| next > from));
@@ -171,7 +175,7 @@ impl Log {
         Some((self.next_with(from, |latest| latest == largest)?, largest))
     }
 
-    /// An offset in the segment before which all records are earlier.
+    /// An offset in the segment below which all records are older than `timestamp`.
     async fn offset_before(&self, place: SegmentPlace, timestamp: i64) -> Result<i64, Error> {
         if self.is_open(place.base_offset) {
             self.open_file(place.base_offset).await?;
@@ -183,7 +187,7 @@ impl Log {
         Ok(self.times(place.base_offset).await?.lookup(timestamp))
     }
 
-    /// Goes through the records of a segment, from the batch that holds `from` on.
+    /// Searches a segment's records, starting at the batch that holds `from`.
     async fn search(
         &self,
         place: SegmentPlace,
@@ -204,14 +208,15 @@ impl Log {
             let found = record_in(&bytes, from, wanted, &mut decompressor);
             match found.map_err(|found| Damage::new(position as usize, found).at(&path))? {
                 Some(found) => return Ok(Some(found)),
-                // Its largest timestamp is that of a record below the log's start, or was never right.
+                // The batch's max timestamp belongs to a record below the log start offset, or was wrong to
+                // begin with.
                 None => continue,
             }
         }
     }
 }
 
-/// The durable batches of a segment: those in its file, then those in its tail.
+/// Iterates over a segment's durable batches: first those in its file, then those in its tail.
 struct DurableWalk {
     file: Option<Walk>,
     tail: VecDeque<Step>,
@@ -228,9 +233,10 @@ impl DurableWalk {
 }
 
 impl Log {
-    /// Does not begin beyond the batch that holds `from`.
+    /// Returns a cursor that starts at or before the batch that holds `from`.
     async fn walk_durable(&self, place: SegmentPlace, from: i64) -> Result<DurableWalk, Error> {
-        // Order: both in one turn, since a write moves batches from the tail to the file.
+        // Order: capture the file's extent and the tail without an await in between, since a write moves
+        // batches from the tail to the file.
         let (place, tail, needs_file) = {
             let state = self.state.borrow();
             let open = state.segment(place.base_offset).and_then(|segment| segment.open.as_ref());
@@ -248,17 +254,17 @@ impl Log {
     }
 }
 
-/// The segment's batches that may hold its largest timestamp, by what they say of themselves.
+/// The batches that, according to their headers, may hold a segment's largest timestamp.
 #[derive(Default)]
 struct Largest {
-    /// The one that `from` is in the middle of: what it says may be of a record before.
+    /// The batch that straddles `from`. Its max timestamp may belong to an earlier record.
     cut: Bytes,
     whole: Bytes,
     timestamp: Option<i64>,
 }
 
 impl Log {
-    /// The first of the records with the largest timestamp among those from `from` on, wherever in the segment.
+    /// Finds the segment's first record with the largest timestamp among those from `from` on.
     async fn largest_in(&self, place: SegmentPlace, from: i64) -> Result<Option<Timestamped>, Error> {
         let path = self.path(place.base_offset, SegmentFile::Log);
         let mut walk = self.walk_durable(place, from).await?;
@@ -335,7 +341,7 @@ fn record_in(
     Ok(None)
 }
 
-/// The largest timestamp of a batch's records from `from` on.
+/// The largest timestamp among a batch's records from `from` on.
 fn latest_in(bytes: &[u8], from: i64, decompressor: &mut Decompressor) -> Result<i64, String> {
     let entry = Entry::parse(bytes).map_err(|error| error.to_string())?;
     let batch = entry.batch();
@@ -352,7 +358,8 @@ fn latest_in(bytes: &[u8], from: i64, decompressor: &mut Decompressor) -> Result
     Ok(latest)
 }
 
-/// Read at once where the index has led close to the record.
+/// The read size for a search that starts at an index entry.
 const SEARCH_BYTES: usize = 64 << 10;
-/// A batch that unpacks to more is not searched. It is not held, so this is only to end somewhere.
+/// Batches that decompress to more than this are not searched. The output is not buffered, so the limit only
+/// bounds the time spent.
 const UNPACKED_BYTES_MAX: usize = i32::MAX as usize;

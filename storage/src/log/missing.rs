@@ -1,5 +1,5 @@
-//! Detects segment files that were removed or shortened from outside. A clean catalogue entry is trusted
-//! without disk access, and an open file outlives its name, so nothing else notices before a read fails.
+//! Detects segment files that were removed or shortened externally. A clean catalogue entry is trusted
+//! without disk access, and an open file survives being unlinked, so nothing else notices until a read fails.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -37,7 +37,7 @@ impl Log {
         Ok(())
     }
 
-    /// Whether the error says that the file of a current segment does not exist. A read that races with
+    /// Whether `error` means that the file of a current segment does not exist. A read that races with
     /// retention or compaction also misses a file, but of a segment that has left the log.
     pub fn has_lost_file(&self, error: &Error) -> bool {
         let Error::Io { path, source } = error else { return false };
@@ -62,7 +62,7 @@ impl Log {
     }
 }
 
-/// A segment's base offset and the least length of its file; `None` if it has no file yet.
+/// A segment's base offset and the minimum length of its file, or `None` if it has no file yet.
 fn least_file_bytes(segment: &Segment) -> Option<(i64, u32)> {
     let bytes = match &segment.open {
         None => segment.bytes,

@@ -1,4 +1,4 @@
-//! Open: at once where the catalogue says that all is well, by way of `recovery.rs` where it does not.
+//! Opens a log: directly from a clean catalogue entry, or else through `recovery.rs`.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
@@ -20,12 +20,13 @@ use crate::segment::tail::Place;
 use crate::segment::{Latest, Mark, OnDisk, Segment};
 
 impl Log {
-    /// Opens the log, or begins one. `known` is what the catalogue says of it. A clean entry is taken at its
-    /// word and no disk is touched; vouch for it only if nothing was appended since it was made. Any other
-    /// entry spares the reading of what lies below its recovery point. An entry without segments but with a
-    /// recovery offset, a log start, or both, stands for Kafka's checkpoint files.
+    /// Opens a log, or creates an empty one. `known` is its catalogue entry. A clean entry is trusted without
+    /// disk access, so pass one only if nothing was appended since it was created. With any other entry,
+    /// recovery skips the data below the recovery point. An entry without segments but with a recovery offset
+    /// or log start offset represents Kafka's checkpoint files.
     ///
-    /// A log that never had an append has no file and no folder, unless [`Self::create_directory`] is called.
+    /// A log that has never been appended to has no files and no directory, unless [`Self::create_directory`]
+    /// is called.
     pub fn open(
         disk: Rc<dyn Disk>,
         dir: LogDir,
@@ -36,7 +37,7 @@ impl Log {
     ) -> LocalFuture<'static, Result<Rc<Self>, Error>> {
         let config = config.into();
         Box::pin(async move {
-            // An entry of a topic that was deleted, and created again under its name.
+            // Ignore the entry of a deleted topic that had the same name.
             let is_ours = |known: &Entry| dir.topic_id.is_zero() || known.topic_id == dir.topic_id.0;
             let known = known.filter(is_ours);
             let known = match known {
@@ -86,7 +87,7 @@ fn first_offset(known: &Entry) -> i64 {
 }
 
 impl State {
-    /// A log without a batch.
+    /// The state of an empty log that starts at `offset`.
     fn begin(offset: i64, config: &LogConfig, now_ms: i64) -> Self {
         Self {
             segments: vec![Segment::fresh(offset, config, now_ms)],
@@ -168,7 +169,7 @@ impl State {
     }
 }
 
-/// The active segment of a log that was closed in order. Its file is opened with its first use.
+/// The active segment of a cleanly closed log. Its file is opened on first use.
 fn untouched(active: &catalogue::Segment, config: &LogConfig, now_ms: i64) -> Segment {
     let end = Place { position: active.bytes, offset: active.next_offset };
     let mut segment = Segment::fresh(active.base_offset, config, now_ms);

@@ -1,4 +1,4 @@
-//! Read: whole batches, from memory without a copy where they are still there, else from disk.
+//! Reads complete batches: from memory without copying if they are cached, otherwise from disk.
 
 use std::rc::Rc;
 
@@ -14,38 +14,39 @@ use crate::facts::Facts;
 use crate::format::{Damage, SegmentFile};
 use crate::segment::reader::{Step, Walk};
 
-/// Batches as they lie in the log, in order.
+/// Consecutive batches, exactly as stored in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Slices {
     pub parts: Vec<Bytes>,
-    /// Of all parts.
+    /// Total size of `parts`.
     pub bytes: usize,
-    /// Of the first batch, which may begin before the offset asked for. That offset, if there is no batch.
+    /// Base offset of the first batch, which may be below the requested offset. Equals the requested offset
+    /// if there is no batch.
     pub first_offset: i64,
-    /// One past the last batch.
+    /// The offset after the last batch.
     pub next_offset: i64,
 }
 
-/// An answer, or the way to it.
+/// The result of a read, or a future for it if the disk has to be read.
 pub enum ReadOutcome {
     Now(Result<Slices, Error>),
     Later(LocalFuture<'static, Result<Slices, Error>>),
 }
 
-/// What is asked for.
+/// The parameters of a read.
 #[derive(Clone, Copy)]
 struct Ask {
     from: i64,
     bytes_max: usize,
-    /// No batch that reaches it.
+    /// Only batches entirely below this offset are returned.
     before: i64,
     at_least_one: bool,
 }
 
 impl Log {
-    /// Batches from the one that holds `from` on, as many as fit into `bytes_max`, all below `before` and all
-    /// durable. With `at_least_one` the first comes whole, however large. May stop early, but not before it
-    /// found something, if there is something.
+    /// Reads durable batches below `before`, starting with the one that holds `from`, up to `bytes_max`. With
+    /// `at_least_one`, the first batch is returned however large it is. May return less than the limit, but
+    /// returns something if anything qualifies.
     pub fn read(
         self: &Rc<Self>,
         from: i64,
@@ -56,9 +57,9 @@ impl Log {
         self.read_range(Ask { from, bytes_max, before: before.min(self.durable_offset()), at_least_one })
     }
 
-    /// As [`Self::read`] up to the log's end, so that a follower's fsync overlaps with the leader's. The caller sees
-    /// to it that the leader epoch ends if this log loses them in a crash. Short of that, and of a truncation, the
-    /// batches stay: see [`Self::is_stalled`].
+    /// As [`Self::read`], but up to the log end offset, so that a follower's fsync overlaps with the
+    /// leader's. The caller must ensure that the leader epoch ends if this log loses the batches in a crash.
+    /// Apart from a crash or truncation they are never rolled back; see [`Self::is_stalled`].
     pub fn read_for_follower(
         self: &Rc<Self>,
         from: i64,
@@ -67,7 +68,8 @@ impl Log {
     ) -> ReadOutcome {
         let is_fenced = self.state.borrow().fence.is_some();
         let before = if is_fenced { self.durable_offset() } else { self.end_offset() };
-        // A read from disk may go on in the tail, by when pending batches may have been taken back.
+        // A disk read may continue into the tail later, when pending batches may already have been rolled
+        // back.
         let is_in_memory = !self.state.borrow().is_in_file(from) || self.tails.find(from).is_some();
         let before = if is_in_memory { before } else { self.durable_offset() };
         let outcome = self.read_range(Ask { from, bytes_max, before, at_least_one });
@@ -80,8 +82,8 @@ impl Log {
         outcome
     }
 
-    /// All that is appended by now stays, as if [`Self::read_for_follower`] had returned it: others have it from an
-    /// earlier leader.
+    /// Protects all appended batches from rollback, as if [`Self::read_for_follower`] had returned them,
+    /// because other replicas have them from an earlier leader.
     pub fn keep_appended(&self) {
         let mut state = self.state.borrow_mut();
         state.replicated_offset = state.end_offset;
@@ -108,7 +110,7 @@ impl Log {
         ReadOutcome::Later(Box::pin(async move { log.steadily(async || log.read_disk(ask).await).await }))
     }
 
-    /// What was read before, by whomever, or ahead for this reader.
+    /// Finds a cached window that holds `offset`, from any earlier read or from read-ahead.
     fn find_window(&self, offset: i64) -> Option<Chunk> {
         self.windows.find_any(offset).or_else(|| {
             let chunk = self.ahead().take(offset)?;
@@ -117,7 +119,7 @@ impl Log {
         })
     }
 
-    /// As [`Self::gather`], for one who reads old records: he will go on where he ends.
+    /// As [`Self::gather`], for a lagging reader. Also plans read-ahead from the end of the window.
     fn gather_window(&self, chunk: Chunk, ask: &Ask, slices: &mut Slices) {
         let next = chunk.next_offset;
         self.ahead().reached(&chunk);
@@ -125,7 +127,8 @@ impl Log {
         self.expect_reader_at(next, window_bytes(ask.bytes_max));
     }
 
-    /// Takes what is asked for from a chunk that holds `ask.from`, and from those that follow it in memory.
+    /// Collects the requested batches from a chunk that holds `request.from`, and from the data that follows
+    /// it in memory.
     fn gather(&self, chunk: Chunk, ask: &Ask, slices: &mut Slices) {
         let mut chunk = chunk;
         loop {
@@ -140,7 +143,7 @@ impl Log {
         }
     }
 
-    /// Reads from what was written last, or is not written yet. False if `ask.from` is in neither.
+    /// Reads from the tail or the tail cache. Returns false if neither holds `request.from`.
     fn gather_recent(&self, ask: &Ask, slices: &mut Slices) -> bool {
         if !self.state.borrow().is_in_file(ask.from) {
             self.state.borrow().gather_unwritten(ask.from, ask, slices);
@@ -149,7 +152,7 @@ impl Log {
         self.tails.find(ask.from).map(|chunk| self.gather(chunk, ask, slices)).is_some()
     }
 
-    /// A batch border in the chunk, not beyond the batch that holds `offset`.
+    /// A batch boundary in the chunk at or before the batch that holds `offset`.
     fn hint(&self, chunk: &Chunk, offset: i64) -> u32 {
         let state = self.state.borrow();
         let open = state.segment(chunk.segment).and_then(|segment| segment.open.as_ref());
@@ -176,7 +179,7 @@ impl Log {
             match self.read_segment(place, from, ask.bytes_max).await {
                 Ok(Some(chunk)) => {
                     let next = chunk.next_offset;
-                    // Unless compaction has put others in the place of what it was read from.
+                    // Cache the window unless compaction has replaced its segment meanwhile.
                     if self.swaps() == swaps {
                         self.ahead().reached(&chunk);
                         self.cache.keep_window(&self.windows, chunk.clone());
@@ -187,7 +190,7 @@ impl Log {
                     }
                     break;
                 }
-                // Compaction took what was left of the segment.
+                // Compaction removed the rest of this segment's batches.
                 Ok(None) => match place.next {
                     Some(next) => from = next,
                     None => break,
@@ -198,7 +201,7 @@ impl Log {
         Ok(slices)
     }
 
-    /// A window of the segment from the batch that holds `from`, or the next one, on.
+    /// Reads a window of a segment, starting at the batch that holds `from` or else the next one.
     pub(super) async fn read_segment(
         &self,
         place: SegmentPlace,
@@ -219,7 +222,7 @@ impl Log {
             let mut end = position + batch.bytes;
             let mut next_offset = batch.last_offset + 1;
             while let Some(step) = walk.next_at_hand() {
-                // What is good comes first; who goes on from there meets the damage.
+                // Return the valid batches first. The next read reports the corruption.
                 let Ok(Some((position, batch))) = checked.batch(step) else { break };
                 end = position + batch.bytes;
                 next_offset = batch.last_offset + 1;
@@ -236,8 +239,8 @@ impl Log {
         }
     }
 
-    /// A walk through a segment that does not begin beyond the batch that holds `offset`. An index that leads
-    /// anywhere else is made anew.
+    /// Returns a cursor at or before the batch that holds `offset`. Rebuilds the offset index if it points
+    /// anywhere else.
     pub(super) async fn walk_to(
         &self,
         place: SegmentPlace,
@@ -247,7 +250,8 @@ impl Log {
         let base_offset = place.base_offset;
         let walk_from =
             |file, position| Walk::new(file, position, place.bytes, read_bytes(position), Class::Read);
-        // Who reads in order goes on where the last window ended. An index leads to the batch before.
+        // A sequential reader continues where its last window ended; the index would point to an earlier
+        // batch.
         if let Some(border) = self.ahead().border(offset).filter(|border| border.segment == base_offset) {
             let (file, _) = self.locate(base_offset, offset).await?;
             return Ok(walk_from(file, border.position));
@@ -267,7 +271,7 @@ impl Log {
         Ok(walk_from(file, position))
     }
 
-    /// Where to look for an offset in a segment, if its index is right.
+    /// The segment's file, and the position from which to search for `offset` according to the index.
     async fn locate(&self, base_offset: i64, offset: i64) -> Result<(Rc<dyn File>, u32), Error> {
         if self.is_open(base_offset) {
             let file = self.open_file(base_offset).await?;
@@ -285,7 +289,7 @@ impl Log {
         self.state.borrow().segment(base_offset).is_some_and(|segment| segment.open.is_some())
     }
 
-    /// The segment that holds `offset` or would.
+    /// The segment that holds or would hold `offset`.
     pub(super) fn place_of(&self, offset: i64) -> Result<Option<SegmentPlace>, Error> {
         let state = self.state.borrow();
         let (start, end) = (state.start_offset, state.end_offset);
@@ -295,7 +299,8 @@ impl Log {
         Ok(state.segment_of(offset).map(|at| state.place_at(at)))
     }
 
-    /// A file that is gone because the log's start moved on is no fault.
+    /// Replaces `error` with `OutOfRange` if the log start offset has passed `offset`, since a missing file
+    /// is then expected.
     pub(super) fn blame(&self, error: Error, offset: i64) -> Error {
         match self.place_of(offset) {
             Err(out_of_range) => out_of_range,
@@ -305,16 +310,17 @@ impl Log {
 }
 
 impl State {
-    /// False if the batch that holds `offset`, or else the next one, can only be in a tail.
+    /// False if the batch that holds `offset`, or else the next batch, can only be in a tail.
     pub(super) fn is_in_file(&self, offset: i64) -> bool {
         let Some(at) = self.segment_of(offset) else { return true };
         let open = self.segments[at].open.as_ref();
-        // Compaction leaves gaps and empty segments, and nothing follows a tail in a file.
+        // Compaction leaves offset gaps and empty segments. If a later segment has written data, this one has
+        // no tail.
         let is_followed = self.segments[at + 1..].iter().any(|later| later.written_bytes() > 0);
         is_followed || open.is_none_or(|open| offset < open.tail.written().end.offset)
     }
 
-    /// Takes batches from the tails, unless the next one from `from` on is in a file.
+    /// Collects batches from the tails, unless the next batch from `from` on is in a file.
     fn gather_unwritten(&self, from: i64, ask: &Ask, slices: &mut Slices) {
         let Some(first) = self.segment_of(from).filter(|_| !self.is_in_file(from)) else { return };
         for open in self.segments[first..].iter().filter_map(|segment| segment.open.as_ref()) {
@@ -353,21 +359,21 @@ impl State {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SegmentPlace {
     pub(super) base_offset: i64,
-    /// Content of its file.
+    /// Size of the batches in the segment's file.
     pub(super) bytes: u32,
     pub(super) next: Option<i64>,
 }
 
-/// Batches from disk are believed when they are whole, right and in order.
+/// Validates batches read from disk: they must be complete, match their checksum and be in offset order.
 pub(super) struct Checked<'a> {
     pub(super) path: &'a str,
-    /// No batch begins earlier.
+    /// The lowest valid base offset for the next batch.
     pub(super) expected: i64,
     pub(super) next: Option<i64>,
 }
 
 impl Checked<'_> {
-    /// None at the end of the content.
+    /// Validates one step of a cursor. Returns `None` at the end of the content.
     pub(super) fn batch(&mut self, step: Step) -> Result<Option<(u32, Facts)>, Error> {
         let (position, bytes) = match step {
             Step::End => return Ok(None),
@@ -378,24 +384,25 @@ impl Checked<'_> {
         let facts = Facts::read(&bytes).map_err(damaged)?;
         if facts.base_offset < self.expected || self.next.is_some_and(|next| facts.last_offset >= next) {
             let (first, last) = (facts.base_offset, facts.last_offset);
-            return Err(damaged(format!("offsets {first} to {last} where {} is next", self.expected)));
+            return Err(damaged(format!("batch has unexpected offsets {first} to {last}; the next offset is {}", self.expected)));
         }
         self.expected = facts.last_offset + 1;
         Ok(Some((position, facts)))
     }
 }
 
-/// What an index entry has to lead to: a batch that ends at or before the offset looked for.
+/// Whether an index entry is usable: it must point to a batch that ends at or before `offset`.
 fn leads_to_batch_below(step: &Step, offset: i64) -> bool {
     let Step::Batch { bytes, .. } = step else { return false };
     Facts::read(bytes).is_ok_and(|batch| batch.last_offset <= offset)
 }
 
-/// Appends batches of the chunk to `slices`, from the one that holds its next offset on; `hint` should be the place of
-/// a batch not beyond that one. Returns true if all of the rest was taken.
+/// Appends the chunk's batches to `slices`, starting with the one that holds `slices.next_offset`. `hint`
+/// should be the position of a batch at or before that one. Returns true if the rest of the chunk was
+/// consumed.
 fn take(chunk: &Chunk, hint: u32, ask: &Ask, slices: &mut Slices) -> bool {
     let from = slices.next_offset;
-    // An index may be wrong.
+    // The hint comes from an index, which may be wrong.
     let is_good = |batch: Span| (chunk.first_offset..=from).contains(&batch.base_offset);
     let mut begin = if batch_at(chunk, hint).is_some_and(is_good) { hint } else { chunk.first_position };
     let first = loop {
@@ -433,7 +440,7 @@ fn take(chunk: &Chunk, hint: u32, ask: &Ask, slices: &mut Slices) -> bool {
     end == chunk.end()
 }
 
-/// What a batch covers.
+/// The offset range and size of a batch.
 struct Span {
     base_offset: i64,
     last_offset: i64,
@@ -449,7 +456,7 @@ fn batch_at(chunk: &Chunk, position: u32) -> Option<Span> {
     };
     match BatchView::parse(rest) {
         Ok(batch) => Some(of(&batch, batch.batch_len())),
-        // A message of before has to be unpacked to tell where it begins.
+        // A legacy message set has to be decompressed to find its first offset.
         Err(BatchError::BadMagic(0 | 1)) => {
             let entry = Entry::parse(rest).ok()?;
             Some(of(&entry.batch(), entry.stored().len()))
@@ -458,19 +465,21 @@ fn batch_at(chunk: &Chunk, position: u32) -> Option<Span> {
     }
 }
 
-/// An eighth less than a power of two: what is asked for is mostly one, and then a batch over the border fits as well.
+/// The window size: an eighth less than a power of two. Fetch sizes are usually powers of two, so a batch
+/// that crosses the window's end still fits.
 fn window_bytes(bytes_max: usize) -> usize {
     let power = 1 << bytes_max.clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX).ilog2();
     power - power / 8
 }
 
-/// Windows end at the same places whoever reads, so that readers who come by one after the other need the same ones.
+/// Aligns window ends to fixed positions, so that successive readers can share the same windows.
 fn bytes_to_border(position: u32, window_bytes: usize) -> usize {
     let left = window_bytes - position as usize % window_bytes;
     if left < window_bytes / 4 { left + window_bytes } else { left }
 }
 
 const PARTS_RESERVED_MAX: usize = 64;
-/// Read at once for one who catches up: a device is slow to begin and fast to go on.
+/// Window size limits for lagging readers. Reads are large because a device has high latency and high
+/// throughput.
 const WINDOW_BYTES_MIN: usize = 128 << 10;
 const WINDOW_BYTES_MAX: usize = 1 << 20;

@@ -1,7 +1,7 @@
-//! How segments leave: out of the log at once, their names with the next upkeep, their room after
-//! `file.delete.delay.ms`.
+//! Segment deletion in three steps: a segment leaves the log immediately, the next maintenance run renames
+//! its files, and the files are unlinked after `file.delete.delay.ms`.
 //!
-//! A name is taken by putting `.deleted` behind it. Files so named belong to nothing; a start removes them.
+//! Renaming appends `.deleted`. Such files are no longer referenced, and recovery removes them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,43 +15,43 @@ use crate::format::{DELETED, Fate, SegmentFile, parse_segment_file_name};
 use crate::retention::{Due, Limits, due};
 use crate::segment::Padded;
 
-/// A segment that is no longer part of the log, and still has its name.
+/// A segment that has left the log, but whose files are not renamed yet.
 #[derive(Clone)]
 pub(super) struct Doomed {
     pub(super) base_offset: i64,
     pub(super) since_ms: i64,
-    /// If it was not sealed.
+    /// Set if the segment was not sealed.
     pub(super) padded: Option<Padded>,
 }
 
 impl Doomed {
-    /// An earlier run's.
+    /// A deletion left over from an earlier run, whose delay counts as elapsed.
     pub(super) fn long_since(base_offset: i64) -> Self {
         Self { base_offset, since_ms: i64::MIN, padded: None }
     }
 }
 
-/// One of them of which not all is on stable storage in its own file.
+/// A segment pending deletion whose file is not fully fsynced.
 pub(super) struct DoomedUnsynced {
     pub(super) base_offset: i64,
     pub(super) file: Rc<dyn File>,
 }
 
-/// A segment whose files have lost their names.
+/// A segment whose files were renamed to `.deleted`.
 pub(super) struct Aside {
     pub(super) base_offset: i64,
-    /// When their room may be given back.
+    /// When the files may be unlinked.
     pub(super) due_ms: i64,
 }
 
 impl Log {
-    /// Lets go what is beyond the limits, and what lies below the log's start. Segments leave the log at once; what is
-    /// left to do is upkeep, and [`Self::sweep`] later.
+    /// Applies retention: deletes the segments beyond `limits` or below the log start offset. They leave the
+    /// log immediately; maintenance and later [`Self::sweep`] remove their files.
     pub fn expire(self: &Rc<Self>, limits: Limits, now_ms: i64) -> LocalFuture<'static, Result<Due, Error>> {
         self.expire_below(i64::MAX, limits, now_ms)
     }
 
-    /// As [`Self::expire`], for a replicated log: a segment that reaches beyond the high watermark stays.
+    /// As [`Self::expire`], for a replicated log. A segment that extends beyond the high watermark is kept.
     pub fn expire_below(
         self: &Rc<Self>,
         high_watermark: i64,
@@ -67,7 +67,7 @@ impl Log {
             }
             let mut segments = log.segments();
             for segment in segments.iter_mut().filter(|segment| !is_time(segment.max_timestamp)) {
-                // Kafka: where no record has a time, that of the file counts.
+                // Kafka: if no record has a timestamp, the file's modification time is used.
                 segment.max_timestamp = times.get(&segment.base_offset).copied().unwrap_or(now_ms);
             }
             let bound = log.durable_offset().min(high_watermark);
@@ -79,7 +79,7 @@ impl Log {
         })
     }
 
-    /// When the files of segments were last written to, if somebody has to know.
+    /// The modification times of the segment files, if time-based retention needs them.
     async fn times_of_files(&self, limits: &Limits) -> Result<BTreeMap<i64, i64>, Error> {
         let is_timeless = {
             let state = self.state.borrow();
@@ -100,18 +100,18 @@ impl Log {
         Ok(entries.into_iter().filter_map(time).collect())
     }
 
-    /// When [`Self::sweep`] has something to do; None if not before another segment leaves.
+    /// When [`Self::sweep`] next has work, or `None` if no renamed files are waiting.
     pub fn next_sweep_ms(&self) -> Option<i64> {
         let due_ms = self.state.borrow().aside.front()?.due_ms;
         Some(if self.lacks_room() { i64::MIN } else { due_ms })
     }
 
-    /// Then nothing waits for a delay.
+    /// Whether the disk-full flag is set. Deletion delays are then skipped.
     pub(super) fn lacks_room(&self) -> bool {
         self.is_full.borrow().as_ref().is_some_and(|is_full| is_full.get())
     }
 
-    /// Gives back the room of files whose time has come.
+    /// Unlinks the renamed files whose deletion delay has elapsed.
     pub fn sweep(self: &Rc<Self>, now_ms: i64) -> LocalFuture<'static, Result<(), Error>> {
         let log = Rc::clone(self);
         Box::pin(async move {
@@ -135,13 +135,13 @@ impl Log {
         Ok(())
     }
 
-    /// Takes the names of files of segments that are no longer part of the log, oldest first.
+    /// Renames the files of segments pending deletion to `.deleted`, oldest first.
     pub(super) async fn take_names(&self) -> Result<(), Error> {
         self.keep_a_segment_on_disk().await?;
         let doomed: Vec<Doomed> = self.state.borrow().doomed.iter().take(SEGMENTS_AT_ONCE).cloned().collect();
         let delay_ms = self.config().file_delete_delay_ms;
         for segment in &doomed {
-            // Order: names of a folder last in the order in which they were changed. So a crash leaves no hole.
+            // Order: changes to a directory become durable in order, so a crash leaves no hole in the log.
             self.take_names_of(segment.base_offset).await?;
         }
         let folder = self.dir.folder();
@@ -168,7 +168,8 @@ impl Log {
         Ok(())
     }
 
-    /// Without a delay: a clean entry does not tell of them.
+    /// Removes the files of all deleted segments without delay, because a clean catalogue entry does not list
+    /// them.
     pub(super) async fn remove_all_doomed(&self) -> Result<(), Error> {
         while !self.state.borrow().doomed.is_empty() {
             self.take_names().await?;
@@ -180,8 +181,8 @@ impl Log {
         }
     }
 
-    /// Where the log goes on must be on disk before the last segment that tells it goes. Everything before its
-    /// first segment is durable, as the creation of a file has to say.
+    /// Creates the first remaining segment's file before the last existing file is deleted, so that the log
+    /// end offset survives a crash. All earlier data is durable, as creating a segment file requires.
     async fn keep_a_segment_on_disk(&self) -> Result<(), Error> {
         loop {
             let to_create = {
@@ -190,9 +191,10 @@ impl Log {
             };
             let Some(base_offset) = to_create else { return Ok(()) };
             match self.create(base_offset).await {
-                // The log's start moved on meanwhile: another segment is the first.
+                // The log start offset moved meanwhile, so another segment is now the first.
                 Err(_) if self.state.borrow().segment(base_offset).is_none() => {}
-                // Whether its name lasts is unknown, and it is to hold records.
+                // It is unknown whether the file's directory entry is durable, so it must not receive
+                // records.
                 Err(error) if !error.passes() => {
                     self.fence(&error);
                     return Err(error);
@@ -204,7 +206,7 @@ impl Log {
 }
 
 impl State {
-    /// The next segment whose time has come.
+    /// Dequeues the next renamed segment whose deletion delay has elapsed.
     fn take_aside(&mut self, now_ms: i64) -> Option<i64> {
         let first = self.aside.front().filter(|first| first.due_ms <= now_ms)?.base_offset;
         self.aside.pop_front();
@@ -212,7 +214,7 @@ impl State {
     }
 }
 
-/// The one without which the others are nothing comes first.
+/// The files of a segment. The `.log` comes first, because the others are ignored without it.
 pub(super) const FILES: [SegmentFile; 5] = [
     SegmentFile::Log,
     SegmentFile::OffsetIndex,
@@ -221,5 +223,5 @@ pub(super) const FILES: [SegmentFile; 5] = [
     SegmentFile::Snapshot,
 ];
 
-/// Segments whose names go with one flush of the folder.
+/// The number of segments renamed per directory fsync.
 const SEGMENTS_AT_ONCE: usize = 32;

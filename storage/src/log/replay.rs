@@ -1,4 +1,4 @@
-//! After a crash a log takes what commit logs hold beyond its end.
+//! Commit log replay: after a crash, a log appends the batches that commit logs hold beyond its end offset.
 
 use std::rc::Rc;
 
@@ -10,7 +10,7 @@ use crate::Error;
 use crate::commit_log::{Frame, without_revoked};
 use crate::format::Damage;
 
-/// Offsets that a commit log has and the log does not take. They were acknowledged once.
+/// A range of offsets in a commit log that could not be replayed. These records had been acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GivenUp {
     pub first_offset: i64,
@@ -21,19 +21,21 @@ pub struct GivenUp {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Why {
     #[error(
-        "the log's files end before them; they are older than the commit log, as in a copy of a running broker"
+        "the log's files end before these offsets and are older than the commit log, as in a copy of a \
+         running broker"
     )]
     Missing,
     #[error(
-        "a later leader has gone on without them, such as Apache Kafka started on these files after a power cut"
+        "a later leader continued the log without these offsets, such as Apache Kafka started on these \
+         files after a power loss"
     )]
     Superseded,
 }
 
 impl Log {
-    /// A log that was just opened takes what commit logs hold beyond its end, and has it in its own file when this
-    /// returns. `frames` in the order in which they were written; nothing else may be appended before. What it cannot take
-    /// without mixing two histories is given up, and returned.
+    /// Replays into a newly opened log the batches that commit logs hold beyond its end offset, and fsyncs
+    /// them in its segments. `frames` must be in write order, and nothing may have been appended yet. Batches
+    /// that would mix two diverging histories are discarded, and their ranges returned.
     pub async fn replay(self: &Rc<Self>, frames: Vec<Frame>, now_ms: i64) -> Result<Vec<GivenUp>, Error> {
         let mut given_up = Vec::new();
         let is_left = !frames.is_empty();
@@ -59,7 +61,7 @@ impl Log {
         if self.durable_offset() < end_offset {
             return Err(self.fenced().unwrap_or(Error::Full));
         }
-        // Also where appends do not wait for that: nothing else has it from now on.
+        // Fsync even with `Durability::Written`, because the segments will be the only copy.
         self.sync_durable().await?;
         if is_left {
             self.left_offset.set(end_offset);
@@ -67,8 +69,8 @@ impl Log {
         Ok(given_up)
     }
 
-    /// After [`Self::replay`] gave something up: it does not come back when others have got those offsets and the power fails
-    /// before earlier commit logs are gone.
+    /// Revokes the batches that [`Self::replay`] discarded. Otherwise they could come back if their offsets
+    /// are reused and the power fails before the earlier commit logs are removed.
     pub async fn disown_left(&self) -> Result<(), Error> {
         self.write_revocation(self.durable_offset()).await
     }
@@ -79,7 +81,7 @@ impl Log {
             Some(last) if last.why == why => last.last_offset = last_offset,
             _ => {
                 let first_offset = match why {
-                    // What lies between is in neither.
+                    // The offsets in between are in neither the log nor the commit log.
                     Why::Missing => self.end_offset(),
                     Why::Superseded => batch.base_offset(),
                 };
@@ -94,8 +96,8 @@ impl Log {
 }
 
 impl State {
-    /// Whether a batch from a commit log is to be appended: not if the log has it. An error if it is of a history that the
-    /// log does not go on with.
+    /// Whether to append a batch from a commit log; false if the log already has it. Fails if the batch does
+    /// not continue the log's history.
     fn judge(&self, frame: &Frame, batch: &BatchView<'_>) -> Result<bool, Why> {
         let (base_offset, epoch) = (batch.base_offset(), batch.leader_epoch());
         let is_later = |other: Option<i32>| other.is_some_and(|other| other > epoch);

@@ -1,5 +1,5 @@
-//! Makes the log start offset durable. Catalogues and Kafka's checkpoint file cover all logs of a directory
-//! and follow within seconds, which is too late for an acknowledged DeleteRecords.
+//! Makes the log start offset durable. The catalogue and Kafka's checkpoint file cover all logs of a
+//! directory and lag by seconds, which is too late for an acknowledged DeleteRecords.
 
 use std::io;
 use std::rc::Rc;
@@ -10,7 +10,7 @@ use crate::Error;
 use crate::checkpoint::{parse_log_start, print_log_start, read_whole, write_atomically};
 use crate::format::LOG_START;
 
-/// One line.
+/// Size limit of the file, which has one line.
 const BYTES_MAX: usize = 4096;
 
 impl Log {
@@ -19,14 +19,14 @@ impl Log {
         self.state.borrow().saved_start_offset
     }
 
-    /// Has the next [`Self::upkeep`] make the log start offset durable.
+    /// Makes the next [`Self::maintain`] persist the log start offset.
     pub fn save_start_later(&self) {
         let mut state = self.state.borrow_mut();
         state.wants_start_saved = state.saved_start_offset < state.start_offset;
     }
 
     /// Makes the log start offset durable. If that fails, as on a full disk, [`Self::saved_start_offset`]
-    /// stays behind until a later upkeep succeeds. Do not cancel it: that may fence the log.
+    /// lags until later maintenance succeeds. Do not cancel the future, because that may fence the log.
     pub async fn save_start(self: &Rc<Self>) {
         self.save_start_later();
         let is_saved = || !self.state.borrow().wants_start_saved;
@@ -38,7 +38,7 @@ impl Log {
 
     pub(super) async fn write_start(&self) -> Result<(), Error> {
         let offset = self.start_offset();
-        // Order: a start beyond the recovered end would be discarded, so the segments reach it first.
+        // Order: fsync the segments first, because recovery discards a start offset beyond the recovered end.
         self.sync_durable().await?;
         write_atomically(&*self.disk, &self.start_path(), print_log_start(offset)).await?;
         let mut state = self.state.borrow_mut();
@@ -47,7 +47,7 @@ impl Log {
         Ok(())
     }
 
-    /// After recovery: moves the start to where it was saved.
+    /// Restores the saved log start offset after recovery.
     pub(super) async fn restore_start(&self, now_ms: i64) -> Result<(), Error> {
         let Some(bytes) = read_whole(&*self.disk, &self.start_path(), BYTES_MAX).await? else {
             return Ok(());
@@ -58,12 +58,13 @@ impl Log {
                 self.state.borrow_mut().saved_start_offset = start_offset;
                 Ok(())
             }
-            // It is of a log that was longer, and must not hide the records that get those offsets next.
+            // The file is invalid or from a longer log. It must not hide the records that get those offsets
+            // next.
             _ => self.remove_start().await,
         }
     }
 
-    /// Before a truncation after which the log may end at `offset`.
+    /// Removes the saved start offset before a truncation to `offset`, if that is below the log start offset.
     pub(super) async fn disown_start(&self, offset: i64) -> Result<(), Error> {
         if offset < self.start_offset() {
             self.state.borrow_mut().saved_start_offset = 0;
@@ -87,7 +88,7 @@ impl Log {
 }
 
 impl State {
-    /// The log's files say that it starts where it does.
+    /// Records that the log's files already reflect the current start offset.
     pub(super) fn start_is_saved(&mut self) {
         self.saved_start_offset = self.start_offset;
         self.wants_start_saved = false;

@@ -1,8 +1,8 @@
-//! Truncate: a replica that follows another leader gives up what that one does not have.
+//! Log truncation: a follower discards the records that its new leader does not have.
 //!
-//! Files are cut newest first, so that a crash at any step leaves a log without a hole. Then the log is read again as after a
-//! crash: so nothing in memory tells of what is gone. Before all that, whoever else knows of it is told: catalogues by a note
-//! (`recovery/truncation.rs`), and the commit log.
+//! Files are removed and truncated newest first, so that a crash at any step leaves a log without a hole. The
+//! log is then reloaded as after a crash, so that no in-memory state refers to removed data. Before any of
+//! this, the truncation is recorded for older catalogues (`recovery/truncation.rs`) and in the commit log.
 
 use std::cmp::Reverse;
 use std::future::Future;
@@ -19,21 +19,22 @@ use crate::disk::{LocalFuture, Mode};
 use crate::format::{Damage, Fate, LEADER_EPOCHS, SegmentFile, parse_segment_file_name};
 use crate::recovery::{Recovered, recover, truncation};
 
-/// Where a log is cut.
+/// The point at which a log is truncated.
 struct Border {
     /// Base offset of the segment.
     segment: i64,
     position: u32,
-    /// Nothing below it goes, and nothing between it and the border is there.
+    /// Everything below this offset is kept, and no record exists between it and `position`.
     offset: i64,
 }
 
 impl Log {
-    /// Kafka's `truncateTo`: every batch that has an offset from `offset` on goes, whole, and all that was known of it. The log
-    /// then ends at `offset`, or where the last batch that stays ends. Below the log's start this is [`Self::restart_at`].
+    /// Kafka's `truncateTo`: removes every batch that contains an offset at or above `offset`, and all state
+    /// derived from it. The log then ends at `offset`, or at the end of the last remaining batch. Below the
+    /// log start offset this is [`Self::restart_at`].
     ///
-    /// What is gone never comes back once this has returned Ok; nobody may append before. After an error it may be called
-    /// again, unless the log is fenced.
+    /// Once this returns `Ok`, the removed data never comes back; do not append before then. After an error
+    /// it may be retried, unless the log is fenced.
     pub fn truncate(self: &Rc<Self>, offset: i64) -> LocalFuture<'static, Result<(), Error>> {
         let log = Rc::clone(self);
         Box::pin(async move {
@@ -51,8 +52,8 @@ impl Log {
         })
     }
 
-    /// Kafka's `truncateFullyAndStartAt`: all records go, and the log begins at `offset`, wherever it was. Otherwise as
-    /// [`Self::truncate`].
+    /// Kafka's `truncateFullyAndStartAt`: removes all records and starts the log at `offset`, whatever its
+    /// previous range. Otherwise as [`Self::truncate`].
     pub fn restart_at(self: &Rc<Self>, offset: i64) -> LocalFuture<'static, Result<(), Error>> {
         let log = Rc::clone(self);
         Box::pin(async move {
@@ -71,12 +72,13 @@ impl Log {
         })
     }
 
-    /// Ends what is under way, and makes everything durable in the log's own files. Who waits for something appended beyond
-    /// `offset` hears that it goes.
+    /// Waits for running activities, then fsyncs everything in the log's own files. Waiters for appends
+    /// beyond `offset` get an error.
     async fn begin_truncating(&self, offset: i64) -> Result<Running<'_>, Error> {
         let fail_waiters =
-            || self.waiting.fail(offset, false, &Error::Fenced("the log is cut back".to_owned()));
-        // Order: a flush in flight must not acknowledge what is about to go.
+            || self.waiting.fail(offset, false, &Error::Fenced("the log is being truncated".to_owned()));
+        // Order: fail the waiters first, so that a flush in flight cannot acknowledge data that is about to
+        // be removed.
         if self.state.borrow().activities.allows(Activity::Truncate) {
             fail_waiters();
         }
@@ -87,7 +89,8 @@ impl Log {
         self.fenced().map_or(Ok(running), Err)
     }
 
-    /// Changes the files, and reads them again. If that fails, the next opening goes on from there.
+    /// Runs `file_changes` and reloads the log. A failure fences the log, and the next open recovers from
+    /// there.
     async fn cut(&self, cutting: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
         let _opening = self.begin(Activity::Open).await?;
         let mut swapping = self.begin(Activity::Swap).await?;
@@ -98,9 +101,10 @@ impl Log {
         swapping.critical(cutting).await.inspect_err(|error| self.fence(error))
     }
 
-    /// Where the first batch begins that has an offset from `offset` on, or the segment ends in which it would be.
+    /// Finds the start of the first batch with an offset at or above `offset`, or else the end of the segment
+    /// that would hold it.
     async fn border(&self, offset: i64) -> Result<Border, Error> {
-        let place = self.place_of(offset)?.expect("an offset within the log");
+        let place = self.place_of(offset)?.expect("the offset is within the log");
         let segment = place.base_offset;
         let path = self.path(segment, SegmentFile::Log);
         let mut walk = self.walk_to(place, offset, |_| SEARCH_BYTES).await?;
@@ -116,8 +120,8 @@ impl Log {
         }
     }
 
-    /// Neither a catalogue nor a commit log brings back what the log has from `offset` on. All of it is in its own files: if it
-    /// is not cut after all, nothing is lost.
+    /// Ensures that neither a catalogue nor a commit log restores data from `offset` on. That data is all in
+    /// the log's own files, so nothing is lost if the truncation then does not happen.
     async fn disown(&self, offset: i64) -> Result<(), Error> {
         let truncation = Truncation { offset, end_offset: self.end_offset() };
         truncation::note(&*self.disk, &self.dir.folder(), truncation).await?;
@@ -134,7 +138,7 @@ impl Log {
         self.cut_log(border.segment, border.position).await
     }
 
-    /// The oldest segment with a file. If there is none, one is made that begins at `offset`.
+    /// The base offset of the oldest segment with a file. If there is none, creates one at `offset`.
     async fn first_file(&self, offset: i64) -> Result<i64, Error> {
         let folder = self.dir.folder();
         self.create_folder(&folder).await?;
@@ -147,7 +151,8 @@ impl Log {
         Ok(offset)
     }
 
-    /// The first segment is emptied, and then gets another name: there is always one that says where the log goes on.
+    /// Empties the first segment and renames it to `offset`, so that some file always records where the log
+    /// continues.
     async fn replace_files(&self, first: i64, offset: i64) -> Result<(), Error> {
         self.remove_all_but(|base_offset, file| base_offset == first && file == SegmentFile::Log).await?;
         self.cut_log(first, 0).await?;
@@ -164,7 +169,7 @@ impl Log {
         self.disk.sync_dir(&folder).await.map_err(failed)
     }
 
-    /// Files of segments, newest first; the log of each before what belongs to it.
+    /// Lists the segment files, newest segment first, with each `.log` before its auxiliary files.
     async fn files(&self) -> Result<Vec<(i64, SegmentFile)>, Error> {
         let folder = self.dir.folder();
         let entries = self.disk.list(&folder).await.map_err(|error| Error::io(&folder, error))?;
@@ -177,7 +182,7 @@ impl Log {
     }
 
     async fn remove_all_but(&self, stays: impl Fn(i64, SegmentFile) -> bool) -> Result<(), Error> {
-        // Order: names of a folder last in the order in which they were changed. So a crash leaves no hole.
+        // Order: changes to a directory become durable in order, so a crash leaves no hole in the log.
         for (base_offset, file) in self.files().await? {
             if !stays(base_offset, file) {
                 let path = self.path(base_offset, file);
@@ -194,7 +199,7 @@ impl Log {
         self.cut_to(&*file, bytes).await.map_err(|error| Error::io(&path, error))
     }
 
-    /// From now on the log is what its files hold.
+    /// Reloads the log's state from its files.
     async fn read_again(&self) -> Result<(), Error> {
         let (log_start_offset, made_ms) = {
             let state = self.state.borrow();
@@ -213,8 +218,8 @@ impl Log {
         self.delete_before(start_offset, made_ms).map(drop)
     }
 
-    /// Kafka: an epoch that began at the log's end goes, too. A leader that never wrote in it has left it, and what the next
-    /// one has there may be older.
+    /// Kafka: also removes an epoch that starts at the log end offset. Its leader never wrote in it, and the
+    /// next leader's batches at that offset may have an older epoch.
     async fn cut_epochs(&self) -> Result<(), Error> {
         let is_behind = {
             let mut state = self.state.borrow_mut();
@@ -222,7 +227,7 @@ impl Log {
             state.epochs_changed |= state.epochs.truncate_end(end_offset);
             state.epochs_changed && state.is_on_disk()
         };
-        // Order: recovery believes the file, whatever the batches say that are appended next.
+        // Order: save now, because recovery trusts the file over the batches that are appended next.
         if is_behind { self.save_epochs().await } else { Ok(()) }
     }
 }
@@ -247,5 +252,5 @@ impl State {
     }
 }
 
-/// Read at once where the index has led close to the border.
+/// The read size for a search that starts at an index entry.
 const SEARCH_BYTES: usize = 64 << 10;

@@ -1,5 +1,5 @@
-//! Upkeep: what makes appends fast and openings short, and may wait: room ahead of the content, sealing what
-//! was rolled, index files, epochs, removing what was deleted.
+//! Background maintenance of a log, which keeps appends and recovery fast: preallocation, sealing rolled
+//! segments, writing indexes and leader epochs, and removing deleted segments.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -15,7 +15,7 @@ use crate::segment::aborted_index::AbortedIndex;
 use crate::segment::tail::Place;
 use crate::segment::{Indexes, OnDisk, Open, ROOM_BYTES_MAX, ROOM_BYTES_MIN, Segment, room_max};
 
-/// One piece of work.
+/// A unit of maintenance work.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Job {
     MakeRoom(i64),
@@ -26,15 +26,15 @@ pub(super) enum Job {
     SaveAborted(i64),
     Seal(i64),
     SaveIndexes(i64),
-    /// Of segments that are no longer part of the log.
+    /// Renames the files of segments pending deletion.
     TakeNames,
-    /// Of a segment below the log's start, which can leave the log afterwards.
+    /// Writes the tail of a segment below the log start offset, so that it can be deleted.
     WriteLastTail,
     Sync,
 }
 
 impl Job {
-    /// The segment without which there is nothing to do.
+    /// The base offset of the segment that the job applies to, if any.
     pub(super) fn segment(self) -> Option<i64> {
         match self {
             Self::MakeRoom(base_offset)
@@ -49,13 +49,14 @@ impl Job {
 }
 
 impl Log {
-    /// Whether there is work for [`Self::upkeep`]. Cheap: ask after each flush.
+    /// Whether [`Self::maintain`] has work to do. Cheap enough to call after each flush.
     pub fn wants_upkeep(&self) -> bool {
         let state = self.state.borrow();
         state.activities.allows(Activity::Upkeep) && state.next_job(&self.config()).is_some()
     }
 
-    /// Does the work that can wait. At most one runs; a second returns at once. Spawn it in the background class.
+    /// Runs all due maintenance jobs. Returns immediately if maintenance is already running. Spawn it at
+    /// background priority.
     pub fn upkeep(self: &Rc<Self>) -> LocalFuture<'static, ()> {
         let log = Rc::clone(self);
         Box::pin(async move {
@@ -65,8 +66,8 @@ impl Log {
         })
     }
 
-    /// Creates the log's directory and its `partition.metadata` ahead of the first append, which otherwise does so.
-    /// It counts as upkeep, so closing, truncating and deleting wait for it.
+    /// Creates the log's directory and its `partition.metadata` ahead of the first append, which otherwise
+    /// does so. This counts as maintenance, so closing, truncating and deleting wait for it.
     pub async fn create_directory(&self) -> Result<(), Error> {
         let Ok(_upkeep) = self.begin(Activity::Upkeep).await else { return Ok(()) };
         if self.fenced().is_some() {
@@ -85,11 +86,11 @@ impl Log {
                 return;
             }
             let mut state = self.state.borrow_mut();
-            // Else the log's start moved on meanwhile, and that work was in vain.
+            // Ignore the error if the segment was deleted meanwhile.
             let is_wanted = job.segment().is_none_or(|base_offset| state.segment(base_offset).is_some());
             match done.err().filter(|_| is_wanted) {
                 None => state.is_over(job),
-                // Nothing is lost, only late.
+                // No data is lost; the job is only delayed.
                 Some(error) if !error.passes() => state.put_off(job, error),
                 Some(_) if matches!(job, Job::TakeNames | Job::WriteLastTail) => state.removal_refused = true,
                 Some(_) => state.upkeep_refused = true,
@@ -113,17 +114,17 @@ impl Log {
         }
     }
 
-    /// Takes room for what comes: an append then finds its blocks, on a disk that is full by then, too.
+    /// Preallocates space, so that later appends succeed even if the disk has filled up.
     async fn make_room(&self, base_offset: i64) -> Result<(), Error> {
         let file = self.open_file(base_offset).await?;
-        // Order: not after the next segment's creation has trimmed this one.
+        // Order: this must not run after the creation of the next segment has trimmed this one.
         let _opening = self.begin(Activity::Open).await?;
         let Some(wanted) = self.state.borrow_mut().plan_room(base_offset, &self.config()) else {
             return Ok(());
         };
         let bytes = wanted.end - wanted.start;
         if file.allocate(wanted.start, bytes).await.is_err() {
-            // No room, or a filesystem that cannot: appends go on without.
+            // The disk is full or the filesystem cannot preallocate. Appends continue without preallocation.
             self.refuse_room(base_offset);
             return Ok(());
         }
@@ -152,7 +153,7 @@ impl Log {
         saved
     }
 
-    /// The snapshot of producers that belongs to where a segment begins.
+    /// Writes the producer snapshot for a segment's base offset.
     pub(super) async fn save_snapshot(&self, base_offset: i64) -> Result<(), Error> {
         let snapshot = {
             let state = self.state.borrow();
@@ -167,7 +168,8 @@ impl Log {
         Ok(())
     }
 
-    /// Makes up for index entries of what recovery did not read. Damage met here is left to whoever reads it.
+    /// Builds the index entries for the range that recovery skipped. Corruption found here is left for a
+    /// reader to report.
     pub(super) async fn fill_indexes(&self, base_offset: i64) -> Result<(), Error> {
         let config = self.config();
         let path = self.path(base_offset, SegmentFile::Log);
@@ -195,7 +197,8 @@ impl Log {
         Ok(())
     }
 
-    /// Aborted transactions cannot be made anew from what lies behind the recovery point: they are saved when that moves.
+    /// Writes the aborted transaction index. It cannot be rebuilt from the data after the recovery point, so
+    /// it is saved whenever that point moves.
     async fn save_aborted(&self, base_offset: i64) -> Result<(), Error> {
         let saved = {
             let state = self.state.borrow();
@@ -211,7 +214,7 @@ impl Log {
         Ok(())
     }
 
-    /// A segment that takes no more is cut to its content and gets its index files.
+    /// Seals a rolled segment: truncates its file to its content and writes its index files.
     pub(super) async fn seal(&self, base_offset: i64) -> Result<(), Error> {
         self.write_durable().await?;
         let file = self.open_file(base_offset).await?;
@@ -227,7 +230,7 @@ impl Log {
             let latest = segment.latest;
             if let Some(open) = &mut segment.open {
                 open.indexes.times.append_last(latest.timestamp, latest.offset);
-                // The cut's flush covered the content too.
+                // The truncation's fsync covered the content too.
                 open.synced = open.durable;
             }
         }
@@ -240,7 +243,7 @@ impl Log {
         Ok(())
     }
 
-    /// Index files of a segment that goes on growing, so that less has to be read after a crash.
+    /// Writes the index files of the active segment, so that recovery has less to read.
     async fn save_indexes(&self, base_offset: i64) -> Result<(), Error> {
         let Some(end) = self.state.borrow().segment(base_offset).and_then(Segment::synced_end) else {
             return Ok(());
@@ -252,7 +255,8 @@ impl Log {
         Ok(())
     }
 
-    /// Entries below `before`. The offset index comes last: with it, the others count.
+    /// Writes the index entries below `before`. The offset index comes last, because its presence marks the
+    /// others as valid.
     pub(super) async fn write_indexes(&self, base_offset: i64, before: i64) -> Result<(), Error> {
         let encoded = {
             let state = self.state.borrow();
@@ -261,7 +265,7 @@ impl Log {
         };
         let Some(([aborted, times, offsets], saved)) = encoded else { return Ok(()) };
         let path = |file| self.path(base_offset, file);
-        // The file never gets shorter: a snapshot of producers may rely on all that was saved.
+        // Never shorten this file, because a producer snapshot may rely on every saved entry.
         if aborted.len() > saved * ABORTED_INDEX_ENTRY_BYTES {
             write_atomically(&*self.disk, &path(SegmentFile::AbortedIndex), aborted).await?;
         }
@@ -311,15 +315,17 @@ impl State {
             .or_else(|| job(Job::SaveIndexes(active.base_offset), active.wants_index_files()))
     }
 
-    /// The file is written whole, so not for each of them: for the first, for a checkpoint, and when the segment takes no more.
+    /// The file is rewritten in full, so it is saved only for the first aborted transaction, for a
+    /// checkpoint, and when the segment has rolled.
     fn wants_aborted_saved(&self, segment: &Segment) -> bool {
         let is_due = |open: &Open| open.aborted_saved < open.aborted_due.max(1);
         let is_rolled = segment.base_offset != self.active().base_offset;
         (is_rolled || segment.open.as_deref().is_some_and(is_due)) && segment.aborted_unsaved() > 0
     }
 
-    /// Order: recovery has aborted transactions from the batches behind the newest snapshot. So a snapshot is written when
-    /// those before it are in their files. Of a segment that is sealed earlier there is none; an older one does.
+    /// Order: recovery rebuilds aborted transactions only from the batches after the newest snapshot, so a
+    /// snapshot is written once all earlier ones are saved. A segment sealed before that gets no snapshot,
+    /// and recovery uses an older one.
     fn wants_snapshot(&self, segment: &Segment) -> bool {
         segment.open.as_ref().is_some_and(|open| open.snapshot.is_some())
             && segment.base_offset <= self.durable_offset
@@ -333,17 +339,17 @@ impl State {
         self.open_segments().filter_map(|segment| segment.open.as_deref()).map(Open::unsynced_bytes).sum()
     }
 
-    /// The blocks to take next.
+    /// The byte range to preallocate next.
     fn plan_room(&mut self, base_offset: i64, config: &LogConfig) -> Option<Range<u64>> {
         let open = Some(self.active_mut()).filter(|it| it.base_offset == base_offset)?.open.as_mut()?;
-        // From the end of the file, so that the tail has its space too.
+        // Start at the end of the written data, so that the tail is covered too.
         let written = u64::from(open.tail.written().end.position).next_multiple_of(BLOCK_BYTES as u64);
         let start = open.room.reserved.max(written);
         let step = open.room.step.max(ROOM_BYTES_MIN);
         let content = u64::from(open.tail.end().end.position).next_multiple_of(BLOCK_BYTES as u64);
         let end = (start.max(content) + step).min(room_max(config));
         if start >= end {
-            // As much as there may be; not asked again.
+            // The maximum is reached, so stop trying.
             open.room.reserved = open.room.reserved.max(room_max(config));
             return None;
         }
@@ -352,7 +358,7 @@ impl State {
 }
 
 impl Segment {
-    /// All of it is durable, so that it can be sealed.
+    /// Whether the segment has a file and is fully durable, so that it can be sealed.
     fn is_settled(&self) -> bool {
         let is_there = |open: &Open| !matches!(open.on_disk, OnDisk::Nothing);
         let is_written = |open: &Open| open.durable.end.position == self.bytes;
@@ -388,7 +394,7 @@ impl Open {
 }
 
 impl Indexes {
-    /// Aborted transactions, times and offsets below `before`, as their files hold them.
+    /// Encodes the aborted transaction, time and offset index entries below `before`.
     fn encode_before(&self, before: i64) -> [Vec<u8>; 3] {
         let (mut aborted, mut times, mut offsets) =
             (self.aborted.clone(), self.times.clone(), self.offsets.clone());
@@ -399,7 +405,8 @@ impl Indexes {
     }
 }
 
-/// With [`Durability::Written`](super::Durability), what may pile up before an fsync.
+/// With [`Durability::Written`](super::Durability), the number of written bytes that triggers an fsync.
 const UNSYNCED_BYTES_MAX: usize = 8 << 20;
-/// Content without index files, and at least an eighth of it all: what is read again after a crash.
+/// Index files are rewritten once the unindexed content, which recovery has to read, reaches both this size
+/// and an eighth of the indexed content.
 const UNINDEXED_BYTES_MAX: u32 = 4 << 20;

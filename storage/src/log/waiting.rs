@@ -1,4 +1,4 @@
-//! Who waits for which offset to become durable, in the order of offsets.
+//! Tasks waiting for an offset to become durable, or for a log's activities to finish.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -18,18 +18,18 @@ pub(super) struct Waiting {
 #[derive(Default)]
 struct Inner {
     next_id: u64,
-    /// By offset, then by age.
+    /// Sorted by offset, then by registration order.
     waiters: VecDeque<Waiter>,
-    /// Those whose wait ended badly and who do not know it yet.
+    /// Errors for waiters that have failed but have not been polled since.
     failed: Vec<(u64, Error)>,
-    /// Those who wait for running work to end.
+    /// Tasks waiting for a running activity to finish.
     idle: Vec<Waker>,
 }
 
 struct Waiter {
     offset: i64,
     id: u64,
-    /// What it waits for was in the log when it began to wait.
+    /// The awaited offset had already been appended when the wait started.
     is_appended: bool,
     waker: Option<Waker>,
 }
@@ -57,10 +57,10 @@ impl Waiting {
         id
     }
 
-    /// Everything below `durable_offset` is durable.
+    /// Wakes the waiters for offsets up to `durable_offset`.
     pub(super) fn advance(&self, durable_offset: i64) {
         loop {
-            // Order: no borrow while somebody else's code runs.
+            // Order: release the borrow before waking, which runs foreign code.
             let next = self.inner.borrow_mut().pop_durable(durable_offset);
             let Some(waiter) = next else { return };
             if let Some(waker) = waiter.waker {
@@ -69,7 +69,7 @@ impl Waiting {
         }
     }
 
-    /// Nothing above `durable_offset` becomes durable: of what was appended, or ever if `for_good`.
+    /// Fails the waiters above `durable_offset`: those for appended data, or all of them if `is_permanent`.
     pub(super) fn fail(&self, durable_offset: i64, for_good: bool, error: &Error) {
         let wakers: Vec<Waker> = {
             let mut inner = self.inner.borrow_mut();
@@ -83,7 +83,7 @@ impl Waiting {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// Resolves once `is_so` holds; asked again whenever running work ends.
+    /// Resolves once `condition` holds. It is checked again whenever an activity finishes.
     pub(super) async fn until(&self, is_so: impl Fn() -> bool) {
         poll_fn(|context| {
             if is_so() {
@@ -125,8 +125,8 @@ impl Waiting {
     }
 }
 
-/// A wait for an offset; registered when made, not when first polled.
-#[must_use = "dropped, it waits no more"]
+/// A future that waits for an offset to become durable. It is registered when created, not when first polled.
+#[must_use = "dropping this future cancels the wait"]
 pub struct Durable(Wait);
 
 enum Wait {

@@ -1,12 +1,13 @@
-//! Writes tails to their segments, with direct I/O, and fsyncs them.
+//! Writes tails to their segment files with `O_DIRECT`, and fsyncs them.
 //!
-//! Rules that recovery relies on:
-//! - A write begins when the one before it has completed.
-//! - At most [`WRITE_BYTES_MAX`] are written between two fsyncs, so a power cut tears no more. Whatever follows
-//!   further behind in the file proves that a batch had been on stable storage.
-//! - A segment's file is created when everything before it is on stable storage and cut to its content. Its
-//!   name is durable before any of its batches.
-//! - Beyond the content the file holds zeros, or ends.
+//! Recovery relies on these rules:
+//! - A write starts only after the previous write has completed.
+//! - At most [`WRITE_BYTES_MAX`] bytes are written between two fsyncs, so a power loss cannot tear more than
+//!   that. Data further beyond a batch in the file therefore proves that the batch had been on stable
+//!   storage.
+//! - A segment's file is created only after all earlier segments are fsynced and truncated to their content.
+//!   Its directory entry is durable before any of its batches.
+//! - After the content, the file either ends or holds only zeros.
 
 use std::io;
 use std::rc::Rc;
@@ -21,22 +22,23 @@ use crate::format::SegmentFile;
 use crate::segment::tail::{SegmentWrite, WRITE_BYTES_MAX};
 use crate::segment::{Mark, Open};
 
-/// How much of a tail a write takes.
+/// How much of a tail a write covers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Extent {
-    /// What a commit log has. Nobody waits for it, and the fsync comes later.
+    /// Only the batches that are already durable in a commit log. No client waits for the write, and the
+    /// fsync comes later.
     Durable,
-    /// Pending batches too, which become durable by it.
+    /// The pending batches too, which this write makes durable.
     Pending,
 }
 
-/// A write that is about to begin.
+/// A segment write that is ready to be issued.
 struct Prepared {
     write: SegmentWrite,
     file: Rc<dyn File>,
-    /// Written before it, and not synced yet.
+    /// Bytes written to the file earlier and not yet fsynced.
     unsynced_bytes: usize,
-    /// Those of its batches that are pending.
+    /// The number of pending batches in this write.
     pending_batches: usize,
 }
 
@@ -46,7 +48,7 @@ impl Log {
         self.write_below(self.durable_offset()).await
     }
 
-    /// Sees to it that the segments' files have the durable batches below `offset`.
+    /// Ensures that the durable batches below `offset` are written to the segment files.
     pub(super) async fn write_below(&self, offset: i64) -> Result<(), Error> {
         loop {
             let first = self.state.borrow().first_unwritten(offset);
@@ -55,7 +57,7 @@ impl Log {
             match written {
                 Ok(_) => {}
                 Err(error) if error.passes() => {
-                    // The batches stay in the tail and in the commit log, which has them written later.
+                    // The batches stay in the tail and in the commit log, which retries the write-back later.
                     self.report_tail(false);
                     return Err(error);
                 }
@@ -67,7 +69,7 @@ impl Log {
         }
     }
 
-    /// One write of a segment's tail. Its file is open.
+    /// Issues one write of a segment's tail. The segment's file must be open.
     pub(super) async fn write_segment(&self, base_offset: i64, extent: Extent) -> Result<Flushed, Error> {
         let mut running = self.begin(Activity::Write).await?;
         self.fenced().map_or(Ok(()), Err)?;
@@ -87,7 +89,7 @@ impl Log {
         }
         drop(running);
         self.report_tail(true);
-        Ok(Flushed { batches: u32::try_from(pending_batches).expect("fewer than its bytes"), bytes })
+        Ok(Flushed { batches: u32::try_from(pending_batches).expect("the batch count fits in u32"), bytes })
     }
 
     fn prepare_write(&self, base_offset: i64, extent: Extent) -> Option<Prepared> {
@@ -96,10 +98,10 @@ impl Log {
         let limit = if extent == Extent::Durable { open.durable.end.position } else { u32::MAX };
         let write = open.tail.next_write(&*self.disk, limit)?;
         let end = write.mark.end;
-        assert!(end.position >= open.durable.end.position, "one write takes all that a commit log has");
+        assert!(end.position >= open.durable.end.position, "one write must cover all batches that are only in the commit log");
         let count = |offset| open.tail.batches_from(offset).len();
         let prepared = Prepared {
-            file: open.on_disk.file().expect("the file was opened before"),
+            file: open.on_disk.file().expect("the segment file is open"),
             unsynced_bytes: open.unsynced_bytes(),
             pending_batches: count(open.durable.end.offset) - count(end.offset),
             write,
@@ -108,7 +110,7 @@ impl Log {
         Some(prepared)
     }
 
-    /// Returns whether the file is on stable storage afterwards.
+    /// Performs the write. Returns whether the entire file is on stable storage afterwards.
     async fn perform(&self, prepared: &Prepared, extent: Extent) -> io::Result<bool> {
         let Prepared { write, file, .. } = prepared;
         let must_sync = self.config().durability == Durability::Synced;
@@ -117,19 +119,20 @@ impl Log {
             && has_unsynced
             && prepared.unsynced_bytes + write.bytes() + BLOCK_BYTES > WRITE_BYTES_MAX
         {
-            // Order: recovery takes a torn range of more than the limit for corruption.
+            // Order: fsync first, because recovery treats a torn range larger than the limit as corruption.
             self.sync_file(&**file).await?;
             has_unsynced = false;
         }
         let is_awaited = extent == Extent::Pending;
         let class = if is_awaited { Class::Append } else { Class::Background };
-        // That fsync may as well cover the write, so that the next one is not due at once.
+        // If an fsync was just forced, make this write durable too, so that the next fsync is not due
+        // immediately.
         let syncs = must_sync && (is_awaited || has_unsynced != (prepared.unsynced_bytes > 0));
-        // A durable write covers its own range only.
+        // An `RWF_DSYNC` write covers only its own range, so earlier unsynced data needs an fsync.
         let sync = if syncs && !has_unsynced { Sync::Durable } else { Sync::Later };
         let writes = write.buffers.iter().map(|(at, data)| file.write_at(*at, data.clone(), sync, class));
         let errors = join_all(writes).await.into_iter().filter_map(Result::err);
-        // A lasting failure counts more than a full disk.
+        // Report a permanent failure in preference to a full disk.
         if let Some(error) = errors.min_by_key(crate::error::is_shortage) {
             return Err(error);
         }
@@ -139,8 +142,8 @@ impl Log {
         Ok(syncs)
     }
 
-    /// Puts all that is durable on stable storage in the log's own files: what only a commit log has so far, and
-    /// what was written with [`Durability::Written`].
+    /// Writes and fsyncs all durable batches in the log's own files: those that only a commit log holds so
+    /// far, and those written with [`Durability::Written`].
     pub fn sync(self: &Rc<Self>) -> LocalFuture<'static, Result<(), Error>> {
         let log = Rc::clone(self);
         Box::pin(async move { log.sync_durable().await })
@@ -150,7 +153,8 @@ impl Log {
         self.sync_below(self.durable_offset()).await
     }
 
-    /// What arrives meanwhile is left: a busy log would be synced without end.
+    /// Writes and fsyncs the batches below `offset`. Later batches are left, or a busy log would never
+    /// finish.
     pub(super) async fn sync_below(&self, offset: i64) -> Result<(), Error> {
         self.write_below(offset).await?;
         loop {
@@ -166,7 +170,7 @@ impl Log {
             let (next, swaps) = (self.state.borrow().first_unsynced(offset), self.swaps());
             let Some((base_offset, file, mark)) = next else { return Ok(()) };
             self.sync_segment(base_offset, &*file).await?;
-            // Else it may have been truncated meanwhile.
+            // After a swap the segment may have been truncated, which invalidates `mark`.
             if self.swaps() == swaps {
                 self.state.borrow_mut().set_synced(base_offset, mark);
             }
@@ -179,19 +183,19 @@ impl Log {
         self.fenced().map_or(Ok(()), Err)
     }
 
-    /// Truncates a file, durably.
+    /// Truncates a file and fsyncs it.
     pub(super) async fn cut_to(&self, file: &dyn File, bytes: u32) -> io::Result<()> {
         file.truncate(u64::from(bytes)).await?;
         self.sync_file(file).await
     }
 
-    /// An fsync that fails fences the log, whatever the error: the next one would not report what was lost.
+    /// Fsyncs a file. Any error fences the log, because a later fsync would not report the lost data.
     async fn sync_file(&self, file: &dyn File) -> io::Result<()> {
         let _running = self.begin(Activity::Sync).await.map_err(io::Error::other)?;
         self.fenced().map_or(Ok(()), |fence| Err(io::Error::other(fence)))?;
         file.sync().await.map_err(|error| {
-            let error = io::Error::other(format!("flush failed: {error}"));
-            // Order: fenced before the next one gets its turn.
+            let error = io::Error::other(format!("fsync failed: {error}"));
+            // Order: fence the log before the next fsync can start.
             self.fence(&Error::io(&self.dir.folder(), io::Error::other(error.to_string())));
             error
         })
@@ -208,7 +212,7 @@ impl State {
     }
 
     fn set_synced(&mut self, base_offset: i64, mark: Mark) {
-        // A segment that was sealed meanwhile is synced anyway, and another fsync may have come further.
+        // A segment sealed meanwhile is already fsynced, and another fsync may have covered more.
         if let Some(open) = self.open_mut(base_offset)
             && open.synced.end.position <= mark.end.position
         {
@@ -227,7 +231,8 @@ impl State {
         self.opens().find(|(_, open)| is_behind(open)).map(|(base_offset, _)| base_offset)
     }
 
-    /// The first segment of which something below `offset` is written and not synced, and how far it is written.
+    /// The first segment with written but unsynced data below `offset`, with its file and the end of its
+    /// written data.
     pub(super) fn first_unsynced(&self, offset: i64) -> Option<(i64, Rc<dyn File>, Mark)> {
         let is_behind = |open: &Open| open.unsynced_bytes() > 0 && open.synced.end.offset < offset;
         let (base_offset, open) = self.opens().find(|(_, open)| is_behind(open))?;

@@ -1,12 +1,12 @@
-//! Sequence numbers: 0 to 2^31 - 1, then 0 again.
+//! Producer sequence numbers, which run from 0 to 2^31 - 1 and then wrap around.
 
-/// One batch of a producer, as its window and its snapshot hold it.
+/// The metadata of one batch of a producer, as kept in memory and in snapshots.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sequence {
     pub last_sequence: i32,
     pub offset_delta: i32,
     pub last_offset: i64,
-    /// The largest in the batch.
+    /// The largest timestamp in the batch.
     pub timestamp: i64,
 }
 
@@ -22,7 +22,7 @@ impl Sequence {
 
 /// The sequence `by` records later; `by` is not negative.
 pub fn increment(sequence: i32, by: i32) -> i32 {
-    // In 64 bits nothing overflows, whatever a damaged file says.
+    // 64-bit arithmetic cannot overflow, even with values from a corrupt file.
     wrap(i64::from(sequence) + i64::from(by))
 }
 
@@ -33,7 +33,7 @@ pub fn decrement(sequence: i32, by: i32) -> i32 {
 
 fn wrap(sequence: i64) -> i32 {
     const COUNT: i64 = 1 << 31;
-    i32::try_from(sequence.rem_euclid(COUNT)).expect("below 2^31")
+    i32::try_from(sequence.rem_euclid(COUNT)).expect("the remainder is below 2^31")
 }
 
 #[cfg(test)]

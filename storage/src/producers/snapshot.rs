@@ -1,11 +1,11 @@
-//! Snapshot files: Kafka's producer state, version 1, with a checksum over the entries.
+//! Producer snapshot files, in Kafka's format version 1, with a checksum over the entries.
 
 use protocol::crc32c::crc32c;
 
 use super::{Producer, Sequence};
 use crate::format::{Damage, SNAPSHOT_ENTRY_BYTES, SNAPSHOT_HEADER_BYTES, SNAPSHOT_VERSION, number};
 
-/// One producer in a snapshot file. -1 stands for none.
+/// One producer in a snapshot file. -1 means that a field has no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotEntry {
     pub producer_id: i64,
@@ -52,7 +52,7 @@ pub fn encode_snapshot(entries: &[SnapshotEntry]) -> Vec<u8> {
     let mut out = Vec::with_capacity(SNAPSHOT_HEADER_BYTES + entries.len() * SNAPSHOT_ENTRY_BYTES);
     out.extend(SNAPSHOT_VERSION.to_be_bytes());
     out.extend([0; 4]);
-    let count = i32::try_from(entries.len()).expect("far fewer producers");
+    let count = i32::try_from(entries.len()).expect("the producer count fits in i32");
     out.extend(count.to_be_bytes());
     for entry in entries {
         out.extend(entry.producer_id.to_be_bytes());
@@ -71,22 +71,22 @@ pub fn encode_snapshot(entries: &[SnapshotEntry]) -> Vec<u8> {
 
 pub fn decode_snapshot(bytes: &[u8]) -> Result<Vec<SnapshotEntry>, Damage> {
     if bytes.len() < SNAPSHOT_HEADER_BYTES {
-        return Err(Damage::new(bytes.len(), "a snapshot cut short"));
+        return Err(Damage::new(bytes.len(), "producer snapshot is truncated"));
     }
     let version = i16::from_be_bytes(number(bytes, 0));
     if version != SNAPSHOT_VERSION {
-        return Err(Damage::new(0, format!("snapshot version {version}, known is {SNAPSHOT_VERSION}")));
+        return Err(Damage::new(0, format!("unsupported producer snapshot version {version}, expected {SNAPSHOT_VERSION}")));
     }
     let (stored, computed) = (u32::from_be_bytes(number(bytes, 2)), crc32c(&bytes[CHECKED_FROM..]));
     if stored != computed {
-        return Err(Damage::new(2, format!("checksum {stored:08x} where the bytes give {computed:08x}")));
+        return Err(Damage::new(2, format!("checksum mismatch: stored {stored:08x}, computed {computed:08x}")));
     }
     let count = i32::from_be_bytes(number(bytes, CHECKED_FROM));
     let entries = &bytes[SNAPSHOT_HEADER_BYTES..];
     if usize::try_from(count).ok().and_then(|count| count.checked_mul(SNAPSHOT_ENTRY_BYTES))
         != Some(entries.len())
     {
-        return Err(Damage::new(CHECKED_FROM, format!("{count} entries in {} bytes", entries.len())));
+        return Err(Damage::new(CHECKED_FROM, format!("{count} entries do not match a size of {} bytes", entries.len())));
     }
     Ok(entries.chunks_exact(SNAPSHOT_ENTRY_BYTES).map(decode_entry).collect())
 }
@@ -104,5 +104,5 @@ fn decode_entry(bytes: &[u8]) -> SnapshotEntry {
     }
 }
 
-/// After version and checksum.
+/// The checksum covers the bytes after the version and the checksum itself.
 const CHECKED_FROM: usize = 6;

@@ -55,12 +55,12 @@ fn batches_without_sequences_are_checked_by_their_epoch_alone() {
     let offsets = |epoch| Batch { is_transactional: true, ..batch(epoch, -1, 3) };
     let mut producers = Producers::default();
     for base_offset in [10, 13] {
-        assert_eq!(producers.check(&offsets(1)), Check::Append, "nor is one the retry of another");
+        assert_eq!(producers.check(&offsets(1)), Check::Append, "batches without sequences are never duplicates");
         producers.apply(&offsets(1), base_offset, 1000);
     }
     assert_eq!(producers.check(&offsets(0)), Check::InvalidEpoch);
     assert_eq!(producers.first_unstable_offset(), Some(10));
-    assert_eq!(producers.get(7).unwrap().last_batch().unwrap().last_sequence, -1, "as Kafka keeps it");
+    assert_eq!(producers.get(7).unwrap().last_batch().unwrap().last_sequence, -1, "Kafka stores -1 too");
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn newer_epoch_starts_at_zero_and_older_is_refused() {
     assert_eq!(producers.check(&batch(5, 0, 1)), Check::Append);
     assert_eq!(producers.check(&batch(5, 3, 1)), Check::OutOfOrder);
     assert_eq!(producers.check(&batch(3, 0, 1)), Check::InvalidEpoch);
-    assert_eq!(producers.check(&batch(3, 2, 1)), Check::InvalidEpoch, "no duplicate of another epoch");
+    assert_eq!(producers.check(&batch(3, 2, 1)), Check::InvalidEpoch, "a batch of an older epoch is not a duplicate");
 }
 
 #[test]
@@ -130,13 +130,13 @@ fn open_transactions_hold_back_readers_of_committed_records() {
     producers.apply(&transactional(8, 0), 12, 0);
     producers.apply(&transactional(7, 1), 13, 0);
     assert_eq!(producers.first_unstable_offset(), Some(10));
-    let completed = producers.apply_marker(&marker(7, 0, false), 14, 0).expect("it was open");
+    let completed = producers.apply_marker(&marker(7, 0, false), 14, 0).expect("the transaction was open");
     assert_eq!((completed.first_offset, completed.last_offset, completed.is_aborted), (10, 14, true));
     assert_eq!(producers.last_stable_offset_after(&completed), 12);
     assert_eq!(producers.first_unstable_offset(), Some(10), "the marker may still be lost");
     producers.replicated_up_to(15);
     assert_eq!(producers.first_unstable_offset(), Some(12));
-    assert_eq!(producers.apply_marker(&marker(7, 0, true), 16, 0), None, "nothing was open");
+    assert_eq!(producers.apply_marker(&marker(7, 0, true), 16, 0), None, "no transaction was open");
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn producers_are_bounded_and_the_longest_silent_go_first() {
         producers.apply(&Batch { producer_id: id, ..batch(0, 0, 1) }, id + 1, id);
     }
     assert!(producers.len() <= PRODUCERS_MAX);
-    assert!(producers.get(-5).is_some(), "its transaction is open");
+    assert!(producers.get(-5).is_some(), "a producer with an open transaction is kept");
     assert!(producers.get(0).is_none() && producers.get(PRODUCERS_MAX as i64 + 9).is_some());
 }
 
@@ -189,7 +189,7 @@ fn snapshot_restores_what_decides() {
     let mut producers = producers_with(2, 0..8);
     producers.apply(&transactional(9, 0), 300, 4000);
     producers.apply_marker(&marker(10, 1, true), 301, 4001);
-    let entries = decode_snapshot(&producers.to_snapshot()).expect("what was just written");
+    let entries = decode_snapshot(&producers.to_snapshot()).expect("the snapshot is valid");
     let restored = Producers::from_snapshot(&entries, 5000, DAY_MS);
     assert_eq!(restored.to_snapshot(), producers.to_snapshot());
     assert_eq!(restored.check(&batch(2, 8, 1)), Check::Append);
@@ -213,6 +213,6 @@ fn damaged_snapshot_is_refused() {
         let mut damaged = bytes.clone();
         damaged[at] ^= 1;
         assert!(decode_snapshot(&damaged).is_err(), "byte {at}");
-        assert!(decode_snapshot(&bytes[..at]).is_err(), "cut at {at}");
+        assert!(decode_snapshot(&bytes[..at]).is_err(), "truncated at {at}");
     }
 }

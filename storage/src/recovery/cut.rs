@@ -1,37 +1,37 @@
-//! What recovery has to say: where a log ends although something followed, or should.
+//! Recovery's report of where it truncated a log or found data missing.
 
-/// Offsets that a log had, or should have had, and has no more.
+/// A range of offsets that a log had, or should have had, and no longer has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// Where the log ends now.
+    /// The new log end offset.
     pub first_offset: i64,
-    /// The last one that is known of.
+    /// The last offset known to be affected.
     pub last_offset: i64,
     pub path: String,
-    /// Where the file's content ends now.
+    /// The new end of the file's content.
     pub position: u32,
-    /// What lay behind it, without zeros at the end.
+    /// The number of bytes removed, excluding trailing zeros.
     pub bytes: u32,
     pub reason: Reason,
-    /// What was there instead of a whole batch.
+    /// A description of what was found instead of a valid batch.
     pub found: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Reason {
-    /// The ordinary end of a crash.
-    #[error("a write was under way when the last run ended")]
+    /// A torn write, the normal result of a crash.
+    #[error("a write was in flight when the last run ended")]
     Torn,
-    /// Nothing proves that whole batches behind a bad one were durable, and nothing proves that they were not.
-    #[error("a batch is not whole; those behind it may have been acknowledged")]
+    /// Valid batches follow an invalid one, and nothing proves whether or not they were durable.
+    #[error("a batch is invalid, and the batches after it may have been acknowledged")]
     Doubtful,
-    /// Nothing is damaged: the files are older than the catalogue, or lost their end.
+    /// Nothing is corrupt, but the files are older than the catalogue or have lost their end.
     #[error("records that were on stable storage are not in the files")]
     Missing,
 }
 
 impl Cut {
-    /// Something that was acknowledged may be gone.
+    /// Whether acknowledged records may have been lost.
     pub fn may_be_loss(&self) -> bool {
         self.reason != Reason::Torn
     }

@@ -1,4 +1,4 @@
-//! What lies in a log's folder, after what a crash left over was removed.
+//! Lists the files in a log's directory, after removing the leftovers of a crash.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -11,19 +11,19 @@ use crate::disk::{self, Disk};
 use crate::format::{ASIDE, Damage, Fate, SegmentFile, parse_segment_file_name, segment_file_name};
 
 pub(super) struct Listing<'a> {
-    /// What the catalogue says, if there is one and as far as it still holds.
+    /// The catalogue entry, if there is one, reduced to what is still valid.
     pub(super) known: Option<Cow<'a, Entry>>,
-    /// Segments with the length of their files.
+    /// The file length of each segment, by base offset.
     pub(super) logs: BTreeMap<i64, u64>,
-    /// Those with an offset index.
+    /// The segments that have an offset index.
     pub(super) indexed: BTreeSet<i64>,
     pub(super) snapshots: BTreeSet<i64>,
-    /// Segments wholly below the log's start: still to be removed.
+    /// Segments entirely below the log start offset, which are pending deletion.
     pub(super) doomed: VecDeque<i64>,
 }
 
 impl<'a> Listing<'a> {
-    /// None if there is no segment, as there should not be.
+    /// Lists the directory. Returns `None` if it has no segment and none was expected.
     pub(super) async fn read(
         disk: &dyn Disk,
         folder: &str,
@@ -60,7 +60,7 @@ impl<'a> Listing<'a> {
         for name in leftovers {
             let path = format!("{folder}/{name}");
             match disk.remove(&path).await {
-                // The log is in use, and somebody else was faster.
+                // The log is in use, and another task removed the file first.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 removed => removed.map_err(|error| Error::io(&path, error))?,
             }
@@ -72,7 +72,7 @@ impl<'a> Listing<'a> {
         Ok((!listing.logs.is_empty()).then_some(listing))
     }
 
-    /// A removal that a crash interrupted goes on later.
+    /// Moves segments whose deletion a crash interrupted to `pending_deletion`.
     fn set_doomed_aside(&mut self) {
         let Some(known) = &self.known else { return };
         let start_offset = known.log_start_offset;
@@ -86,8 +86,9 @@ impl<'a> Listing<'a> {
         }
     }
 
-    /// Segments may be missing at the front, where they are removed. Where the files end earlier than was known, as in a copy
-    /// of a running broker, they count, and what was known of segments is void. A hole in the middle is damage.
+    /// Compares the files with the catalogue. Segments may be missing at the front, where they are deleted.
+    /// If the files end earlier than the catalogue, as in a copy of a running broker, the files win and the
+    /// catalogue's segments are ignored. A hole in the middle is corruption.
     fn compare_with_known(&mut self, folder: &str) -> Result<(), Error> {
         let Some(known) = &self.known else { return Ok(()) };
         let Some(last) = known.segments.last() else { return Ok(()) };
@@ -98,7 +99,7 @@ impl<'a> Listing<'a> {
         let (Some(first), Some(newest)) = (self.logs.keys().next(), self.logs.last_key_value()) else {
             return missing(last.base_offset);
         };
-        // All that was known may have been removed, once something else followed it.
+        // All catalogued segments may have been deleted, once a later one existed.
         if *first > last.base_offset {
             return if *first < known.recovery.offset { missing(last.base_offset) } else { Ok(()) };
         }
@@ -107,7 +108,7 @@ impl<'a> Listing<'a> {
         {
             match self.logs.get(&segment.base_offset) {
                 Some(len) => before = Some((segment, *len)),
-                // Apache Kafka's cleaner has put what it held into the one before.
+                // Apache Kafka's cleaner has merged this segment into the previous one.
                 None if before.is_some_and(|(known, len)| len > u64::from(known.bytes)) => {
                     self.forget_segments();
                     return Ok(());
@@ -124,7 +125,7 @@ impl<'a> Listing<'a> {
         Ok(())
     }
 
-    /// What is left of the catalogue's entry says as much as Kafka's checkpoint files do.
+    /// Reduces the catalogue entry to the information in Kafka's checkpoint files.
     fn forget_segments(&mut self) {
         if let Some(known) = &mut self.known {
             known.to_mut().segments.clear();

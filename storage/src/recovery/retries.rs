@@ -1,5 +1,6 @@
-//! A snapshot has each producer's last batch, and a client may send the four before it again, too. Kafka then calls them out of
-//! order, which ends the producer. Here they are looked for in what was written just before the snapshot.
+//! Restores duplicate detection after loading a producer snapshot. A snapshot has only each producer's last
+//! batch, but a client may also retry the four before it. Kafka rejects those as out of order, which is fatal
+//! for the producer. Millstream finds them by scanning the data just before the snapshot.
 
 use super::Recovery;
 use super::listing::Listing;
@@ -10,11 +11,12 @@ use crate::format::SegmentFile;
 use crate::log::read_indexes;
 use crate::segment::offset_index::OffsetIndex;
 
-/// Five batches of the largest that Kafka takes by default.
+/// How far back to scan: five batches of Kafka's default maximum size.
 const BEFORE_BYTES: u32 = 5 << 20;
 
 impl Recovery<'_> {
-    /// After producers were taken from the snapshot at `offset`. Damage met here is left to whoever reads it.
+    /// Adds earlier batches to the producers loaded from the snapshot at `offset`. Corruption found here is
+    /// left for a reader to report.
     pub(super) async fn expect_retries(&mut self, offset: i64, listing: &Listing<'_>) -> Result<(), Error> {
         let before = listing.logs.range(..offset).next_back().filter(|_| !self.producers.is_empty());
         let Some((&base_offset, Ok(len))) = before.map(|(base, len)| (base, u32::try_from(*len))) else {
@@ -37,7 +39,7 @@ impl Recovery<'_> {
     }
 }
 
-/// From where to where in a segment of `len` bytes.
+/// The byte range to scan before `offset`, in a segment of `len` bytes.
 fn just_before(index: &OffsetIndex, offset: i64, len: u32) -> (u32, u32) {
     let stop = index.position_beyond(index.lookup(offset), 1).unwrap_or(len).min(len);
     let positions = index.entries().map(|(_, position)| position);

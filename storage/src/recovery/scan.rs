@@ -1,4 +1,4 @@
-//! Reads a segment batch by batch, verifies each, and makes its indexes anew.
+//! Scans a segment: verifies each batch and rebuilds the indexes.
 
 use std::io;
 use std::rc::Rc;
@@ -15,7 +15,7 @@ use crate::segment::reader::{Step, Walk};
 use crate::segment::tail::Place;
 use crate::segment::{Indexes, Latest};
 
-/// From where a scan goes, and what is known of what lies before.
+/// Where a scan starts, and the known state of the segment before that point.
 pub(crate) struct Start {
     pub(crate) position: u32,
     pub(crate) expected: Expected,
@@ -23,22 +23,22 @@ pub(crate) struct Start {
     pub(crate) indexes: Indexes,
 }
 
-/// Which batch should come next.
+/// The expected offsets of the next batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Expected {
-    /// One that begins with this offset or later: compaction may have taken what was between, here or at another leader.
+    /// The batch starts at this offset or later. Compaction, here or on another leader, may have left a gap.
     From(i64),
-    /// One that ends with this offset: so says the index.
+    /// The batch ends with this offset, according to the index.
     Ending(i64),
 }
 
-/// What a scan found.
+/// The result of a scan.
 pub(crate) struct Scanned {
-    /// Everything before it is whole batches in order.
+    /// Everything before this point consists of valid batches in offset order.
     pub(crate) end: Place,
     pub(crate) latest: Latest,
     pub(crate) indexes: Indexes,
-    /// Why it stopped there, if not because the bytes end.
+    /// Why the scan stopped, unless it reached the end of the range.
     pub(crate) stop: Option<String>,
 }
 
@@ -52,7 +52,7 @@ impl Start {
         }
     }
 
-    /// At the last batch below `offset` that the indexes know. What they say beyond is forgotten.
+    /// Starts at the last indexed batch below `offset`, and drops the index entries beyond it.
     pub(crate) fn in_the_index(mut indexes: Indexes, offset: i64) -> Option<Self> {
         indexes.offsets.truncate(offset);
         let (last_offset, position) = indexes.offsets.last()?;
@@ -68,15 +68,15 @@ impl Expected {
     fn mismatch(self, batch: &Facts) -> Option<String> {
         let (first, last) = (batch.base_offset, batch.last_offset);
         match self {
-            Self::From(offset) if first < offset => Some(format!("offset {first} after {offset}")),
+            Self::From(offset) if first < offset => Some(format!("batch starts at offset {first}, expected at least {offset}")),
             Self::Ending(offset) if last != offset => {
-                Some(format!("last offset {last} where {offset} was indexed"))
+                Some(format!("batch ends at offset {last}, but the index has {offset}"))
             }
             _ => None,
         }
     }
 
-    /// The offset that is surely passed when the scan stops before any batch.
+    /// The end offset to report if the scan finds no valid batch.
     fn offset(self, base_offset: i64) -> i64 {
         match self {
             Self::From(offset) => offset,
@@ -85,7 +85,7 @@ impl Expected {
     }
 }
 
-/// Scans from `start` to `stop`; `each` sees every good batch.
+/// Scans from `start` to the position `stop`, passing every valid batch to `each`.
 pub(crate) async fn scan(
     file: Rc<dyn File>,
     base_offset: i64,
@@ -121,19 +121,19 @@ pub(crate) async fn scan(
     }
 }
 
-/// Whether this is the batch that belongs here.
+/// Checks that `bytes` is a valid batch with the expected offsets.
 fn judge(bytes: &[u8], base_offset: i64, expected: Expected) -> Result<Facts, String> {
     let facts = Facts::read(bytes)?;
     if let Some(mismatch) = expected.mismatch(&facts) {
         return Err(mismatch);
     }
     if facts.last_offset - base_offset > i64::from(i32::MAX) {
-        return Err(format!("offset {} in the segment of {base_offset}", facts.last_offset));
+        return Err(format!("offset {} is out of range for the segment with base offset {base_offset}", facts.last_offset));
     }
     Ok(facts)
 }
 
-/// The indexes of a segment whose `bytes` are known to be good, apart from aborted transactions.
+/// Rebuilds the offset and time indexes of a segment whose first `bytes` should be valid.
 pub(crate) async fn index_segment(
     file: &Rc<dyn File>,
     path: &str,
@@ -150,7 +150,7 @@ pub(crate) async fn index_segment(
     }
 }
 
-/// Indexes up to `gap`, from those that may lack the last part of it.
+/// Extends `indexes`, which may lack their last entries, up to `gap`.
 pub(crate) async fn complete_indexes(
     file: &Rc<dyn File>,
     path: &str,
@@ -171,7 +171,7 @@ pub(crate) async fn complete_indexes(
     index_segment(file, path, base_offset, gap.position, config).await
 }
 
-/// First offset and leader epoch of the batch at a position; -1 if it has no epoch.
+/// The base offset and leader epoch of the batch at `position`. The epoch is -1 for a legacy message.
 pub(crate) async fn leader_epoch(file: &dyn File, path: &str, position: u32) -> Result<(i64, i32), Error> {
     let read = file.read_at(u64::from(position), HEADER_BYTES, Class::Background).await;
     let bytes = read.map_err(|error| Error::io(path, error))?;
@@ -181,18 +181,18 @@ pub(crate) async fn leader_epoch(file: &dyn File, path: &str, position: u32) -> 
     Ok((i64::from_be_bytes(number(&bytes, 0)), i32::from_be_bytes(number(&bytes, 12))))
 }
 
-/// The largest timestamp of a segment's first batch; -1 if there is none.
+/// The max timestamp of a segment's first batch, or -1 if there is none.
 pub(crate) async fn first_timestamp(file: &dyn File, path: &str) -> Result<i64, Error> {
     let bytes =
         file.read_at(0, HEADER_BYTES, Class::Background).await.map_err(|error| Error::io(path, error))?;
-    // Only a hint for when to roll: a damaged header is found by whoever reads the batch.
+    // This only decides when to roll, so it is not validated. A reader of the batch detects a corrupt header.
     let at = match bytes.get(MAGIC_AT) {
         Some(0) => return Ok(NO_TIMESTAMP),
         Some(1) => 18,
         _ => 35,
     };
     let field = bytes.get(at..at + 8);
-    Ok(field.map_or(NO_TIMESTAMP, |field| i64::from_be_bytes(field.try_into().expect("eight bytes"))))
+    Ok(field.map_or(NO_TIMESTAMP, |field| i64::from_be_bytes(field.try_into().expect("the slice has eight bytes"))))
 }
 
 const MAGIC_AT: usize = 16;

@@ -1,4 +1,4 @@
-//! Reads the segments in order, as far as they need reading, and makes each of them whole.
+//! Recovers the segments in order, reading only as much of each as necessary.
 
 use std::io;
 use std::rc::Rc;
@@ -19,24 +19,24 @@ use crate::segment::reader::SCAN_BYTES;
 use crate::segment::tail::{Place, WRITE_BYTES_MAX};
 use crate::segment::{Indexes, Latest, Mark, OnDisk, Segment};
 
-/// A segment's file as it was found.
+/// A segment file found in the directory listing.
 #[derive(Clone, Copy)]
 struct Found {
     base_offset: i64,
     len: u64,
-    /// Where the next segment begins; None for the last.
+    /// The base offset of the next segment, or `None` for the last.
     next: Option<i64>,
 }
 
 impl Recovery<'_> {
-    /// Whether the files still hold what the catalogue says, as far as a glance at the ends of those that were written to can
-    /// tell. If not, they count.
+    /// Checks that the files still match the catalogue, by sampling the ends of those that were written to.
+    /// If they do not, the files win.
     pub(super) async fn check_described(&mut self, listing: &Listing<'_>) -> Result<(), Error> {
         let Some(last) = self.described().last().copied() else { return Ok(()) };
         for segment in self.described().to_vec() {
             let Some(len) = listing.logs.get(&segment.base_offset).copied() else { continue };
             let is_last = segment.base_offset == last.base_offset;
-            // One that is too short is met later, and said to be.
+            // A file that is too short is detected and reported later.
             if segment.bytes == 0
                 || len < u64::from(segment.bytes)
                 || (!is_last && len == u64::from(segment.bytes))
@@ -47,7 +47,7 @@ impl Recovery<'_> {
             let file = self.open(&path).await?;
             let holds = match is_last {
                 true => !ends_in_zeros(&*file, &path, segment.bytes).await?,
-                // Behind what was known there may only be room that was made ahead.
+                // Only preallocated space may follow the catalogued content.
                 false => is_blank(&*file, &path, segment.bytes).await?,
             };
             if !holds {
@@ -78,7 +78,7 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// All of this segment is below the recovery point: what the catalogue says is not asked again.
+    /// Recovers a segment entirely below the recovery point from its catalogue entry, without scanning it.
     async fn take_described(
         &mut self,
         segment: catalogue::Segment,
@@ -93,14 +93,14 @@ impl Recovery<'_> {
             self.segments.push(Segment::sealed(found.base_offset, bytes, latest));
             return Ok(());
         }
-        // It was not yet sealed when the catalogue was written.
+        // The segment was not yet sealed when the catalogue was written.
         let file = self.open(&path).await?;
         cut(&*file, &path, bytes).await?;
         let indexes = self.known_indexes(found.base_offset, segment.next_offset).await?;
         let end = Place { position: bytes, offset: segment.next_offset };
         let scanned = Scanned { end, latest, indexes, stop: None };
         let mut segment = self.opened(found, scanned, segment.first_timestamp, file);
-        segment.open.as_mut().expect("just opened").gap = Some(end);
+        segment.open.as_mut().expect("a recovered segment is open").gap = Some(end);
         self.segments.push(segment);
         Ok(())
     }
@@ -109,9 +109,9 @@ impl Recovery<'_> {
         let path = self.path(found.base_offset, SegmentFile::Log);
         let len = u32::try_from(found.len).ok().filter(|len| u64::from(*len) <= SEGMENT_BYTES_MAX + 1);
         let len =
-            len.ok_or_else(|| Damage::new(0, format!("{} bytes are no segment", found.len)).at(&path))?;
+            len.ok_or_else(|| Damage::new(0, format!("the file has {} bytes, more than a segment can hold", found.len)).at(&path))?;
         let file = self.open(&path).await?;
-        // As producers are before the first batch of this segment, if they are known.
+        // Snapshot the producer state before this segment's first batch, if it is known.
         let is_known = !self.segments.is_empty() && found.base_offset >= self.replay_from;
         let snapshot = is_known.then(|| self.producers.to_snapshot());
         let (scanned, indexed) = self.scan(&file, &path, found, len).await?;
@@ -119,7 +119,8 @@ impl Recovery<'_> {
             Some(next) => self.check_end(&*file, &path, &scanned, next).await?,
             None => {
                 let cut = self.judge_end(&file, &path, &scanned, len).await?;
-                // Read once more with older producers, it ends in the same place.
+                // A second scan with an older producer snapshot ends at the same position; report it only
+                // once.
                 let is_told = |cut: &Cut| self.cuts.iter().any(|told| told.position == cut.position);
                 let cut = cut.filter(|cut| !is_told(cut));
                 self.cuts.extend(cut);
@@ -143,7 +144,7 @@ impl Recovery<'_> {
         let gap =
             self.last_described(found).map(|last| Place { position: last.bytes, offset: last.next_offset });
         let mut segment = self.opened(found, scanned, first_timestamp, file);
-        let open = segment.open.as_mut().expect("just opened");
+        let open = segment.open.as_mut().expect("a recovered segment is open");
         open.snapshot = snapshot;
         open.gap = gap.filter(|gap| gap.position > 0);
         self.segments.push(segment);
@@ -154,7 +155,7 @@ impl Recovery<'_> {
         let mut segment = Segment::fresh(found.base_offset, self.config, self.now_ms);
         segment.bytes = scanned.end.position;
         segment.latest = scanned.latest;
-        let open = segment.open.as_mut().expect("a fresh one is open");
+        let open = segment.open.as_mut().expect("a new segment is open");
         open.continue_at(found.base_offset, Mark { end: scanned.end, latest: scanned.latest });
         open.indexes = scanned.indexes;
         open.first_timestamp = first_timestamp;
@@ -162,12 +163,12 @@ impl Recovery<'_> {
         segment
     }
 
-    /// The segment in which the recovery point lies, if it is this one.
+    /// The catalogue's entry for this segment, if it contains the recovery point.
     fn last_described(&self, found: Found) -> Option<catalogue::Segment> {
         self.described().last().filter(|last| last.base_offset == found.base_offset).copied()
     }
 
-    /// What index files say of what lies below an offset.
+    /// Loads the index files and keeps the entries below the offset `below`.
     async fn known_indexes(&self, base_offset: i64, below: i64) -> Result<Indexes, Error> {
         let mut indexes = match read_indexes(self.disk, &self.folder, base_offset, self.config).await? {
             Some(indexes) => indexes,
@@ -180,8 +181,8 @@ impl Recovery<'_> {
         Ok(indexes)
     }
 
-    /// Reads the segment from where nothing vouches for it. Also says how many index entries were on disk,
-    /// if they were used.
+    /// Scans the part of a segment that is not known to be valid. Also returns the number of offset index
+    /// entries on disk, if they were used.
     async fn scan(
         &mut self,
         file: &Rc<dyn File>,
@@ -210,7 +211,7 @@ impl Recovery<'_> {
             if scanned.end.position > begun {
                 return Ok((scanned, indexed));
             }
-            // The index does not fit the content; the content counts.
+            // The index does not match the batches, so scan from the start.
         }
         let mut start = Start::at_the_beginning(found.base_offset, self.config);
         start.indexes.aborted = read_aborted(self.disk, &self.folder, found.base_offset).await?;
@@ -218,7 +219,8 @@ impl Recovery<'_> {
         Ok((self.scan_from(file, path, found, len, start).await?, None))
     }
 
-    /// Whether it is known where the epoch of this batch began. If not, that is in what an index would pass over.
+    /// Whether the start of this batch's leader epoch is known. If not, it is in the range that starting from
+    /// the index would skip.
     async fn knows_epoch_at(&self, file: &dyn File, path: &str, position: u32) -> Result<bool, Error> {
         let (offset, epoch) = leader_epoch(file, path, position).await?;
         Ok(epoch < 0 || self.saved_epochs.epoch_at(offset) == Some(epoch))
@@ -240,10 +242,11 @@ impl Recovery<'_> {
                 batch.apply(producers, aborted);
             }
             if std::mem::take(&mut is_first) {
-                // Not further: what was saved may be of a log that had more, and lost it again.
+                // Use saved epochs only up to the first scanned batch, since later ones may describe data
+                // that the log has lost.
                 epochs.go_on_as(saved_epochs, scanned_offset, batch.base_offset);
             }
-            // Messages of before there were epochs have none.
+            // Legacy messages have no leader epoch.
             if batch.leader_epoch >= 0 && epochs.latest().is_none_or(|latest| latest < batch.leader_epoch) {
                 epochs.assign(batch.leader_epoch, batch.base_offset);
             }
@@ -255,14 +258,15 @@ impl Recovery<'_> {
         Ok(scanned)
     }
 
-    /// Everything of this segment below the offset is known to be good. Where nobody says how far, that is all but the last.
+    /// The offset below which this segment is known to be valid. Without a recovery point, all segments but
+    /// the last are trusted.
     fn vouched_offset(&self, found: Found) -> i64 {
         let recovery_offset = self.recovery_offset();
         let is_below = found.next.is_some_and(|next| next <= recovery_offset || recovery_offset == 0);
         if is_below { i64::MAX } else { recovery_offset }
     }
 
-    /// A segment that another one follows was durable to its last byte.
+    /// Checks the end of a segment other than the last, which was durable up to its last byte.
     async fn check_end(
         &self,
         file: &dyn File,
@@ -276,17 +280,18 @@ impl Recovery<'_> {
         {
             return Err(Damage::new(end.position as usize, stop.clone()).at(path));
         }
-        // Where nobody says that all batches are here, some may have been compacted.
+        // Without a catalogue to confirm that no batch is missing, a gap may come from compaction.
         let is_gap = next > end.offset && !self.config.is_compacted && !self.described().is_empty();
         let is_jump = next.saturating_sub(end.offset) > i64::from(i32::MAX);
         if next < end.offset || (is_gap && !is_jump) {
-            let found = format!("it ends with offset {} and the next segment begins with {next}", end.offset);
+            let found = format!("the segment ends at offset {}, but the next segment begins at {next}", end.offset);
             return Err(Damage::new(end.position as usize, found).at(path));
         }
         Ok(())
     }
 
-    /// What follows the last whole batch of the log, or should. Fails if it is damage; otherwise it is cut.
+    /// Classifies what follows, or is missing after, the log's last valid batch. Fails on corruption;
+    /// otherwise the caller truncates the file.
     async fn judge_end(
         &self,
         file: &Rc<dyn File>,
@@ -300,11 +305,11 @@ impl Recovery<'_> {
             return Ok(None);
         }
         let content = content_end(&**file, path, end.position).await?;
-        let found = scanned.stop.clone().unwrap_or_else(|| "the file ends here".to_owned());
+        let found = scanned.stop.clone().unwrap_or_else(|| "unexpected end of file".to_owned());
         let damaged = |found: String| Damage::new(end.position as usize, found).at(path);
         let (reason, last_offset) = if end.offset < expected {
             if !is_cut_short(&**file, end.position, content, len).await.map_err(failed)? {
-                return Err(damaged(format!("{found}; up to offset {expected} all was flushed")));
+                return Err(damaged(format!("{found}; everything below offset {expected} was flushed to stable storage")));
             }
             (Reason::Missing, expected - 1)
         } else {
@@ -319,8 +324,9 @@ impl Recovery<'_> {
         Ok(Some(Cut { first_offset, last_offset, path, position, bytes, reason, found }))
     }
 
-    /// A flush alone does not make sure of what was read: after one that failed, a later one may report success
-    /// for what is lost. Only what was written last can be in that state. The caller truncates and fsyncs the file.
+    /// Rewrites the end of the segment. An fsync alone does not make the data that was read durable: after a
+    /// failed fsync, a later one may report success for lost data. Only the last writes can be affected. The
+    /// caller truncates and fsyncs the file.
     async fn write_unsynced_again(
         &self,
         file: &dyn File,
@@ -354,16 +360,17 @@ fn check_length(found: Found, bytes: u32, path: &str) -> Result<(), Error> {
     if found.len >= u64::from(bytes) {
         return Ok(());
     }
-    let len = usize::try_from(found.len).expect("shorter than a segment");
-    Err(Damage::new(len, format!("the file ends where {bytes} bytes were flushed")).at(path))
+    let len = usize::try_from(found.len).expect("the length is below a segment's size");
+    Err(Damage::new(len, format!("the file is shorter than the {bytes} bytes that were flushed")).at(path))
 }
 
-/// From here to its end the file holds zeros.
+/// Whether the file holds only zeros from `position` to its end.
 async fn is_blank(file: &dyn File, path: &str, position: u32) -> Result<bool, Error> {
     Ok(content_end(file, path, position).await? == position)
 }
 
-/// As [`is_blank`], by samples: there may be much room ahead of the content, and nothing is written there but the next write.
+/// As [`is_blank`], but by sampling. The preallocated space may be large, and only the next write can have
+/// touched it.
 async fn seems_blank(file: &dyn File, position: u32, len: u32) -> io::Result<bool> {
     let (mut from, mut bytes) = (position, SAMPLE_FIRST_BYTES);
     while from < len {
@@ -380,7 +387,7 @@ async fn seems_blank(file: &dyn File, position: u32, len: u32) -> io::Result<boo
 const SAMPLE_FIRST_BYTES: usize = 64 << 10;
 const SAMPLE_EVERY_BYTES: u32 = 512 << 10;
 
-/// Behind the last byte that is not zero, from a position on.
+/// The position after the last nonzero byte at or beyond `position`.
 async fn content_end(file: &dyn File, path: &str, position: u32) -> Result<u32, Error> {
     let (mut from, mut end) = (u64::from(position), position);
     loop {
@@ -390,14 +397,14 @@ async fn content_end(file: &dyn File, path: &str, position: u32) -> Result<u32, 
             return Ok(end);
         }
         if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
-            end = u32::try_from(from + last as u64 + 1).expect("a segment is smaller");
+            end = u32::try_from(from + last as u64 + 1).expect("a segment position fits in u32");
         }
         from += bytes.len() as u64;
     }
 }
 
-/// Whether the last batch of so many bytes of content is not there, or not all of it. Batches may end in zeros; where that
-/// cannot be told apart, a log is only read instead of believed.
+/// Whether the last batch in the first `bytes` appears to be missing or incomplete. A valid batch may also
+/// end in zeros; the log is then merely scanned instead of trusted.
 async fn ends_in_zeros(file: &dyn File, path: &str, bytes: u32) -> Result<bool, Error> {
     let from = bytes.saturating_sub(HEADER_BYTES as u32);
     let read = file.read_at(u64::from(from), (bytes - from) as usize, Class::Background).await;
@@ -407,7 +414,8 @@ async fn ends_in_zeros(file: &dyn File, path: &str, bytes: u32) -> Result<bool, 
     Ok(last[in_last_block..].iter().all(|byte| *byte == 0))
 }
 
-/// Cuts the file to its content, for good: what lay behind must not come back when it grows.
+/// Truncates the file to its content and fsyncs it, so that the removed data cannot reappear when the file
+/// grows.
 async fn cut(file: &dyn File, path: &str, bytes: u32) -> Result<(), Error> {
     let failed = |error| Error::io(path, error);
     file.truncate(u64::from(bytes)).await.map_err(failed)?;

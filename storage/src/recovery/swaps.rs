@@ -1,7 +1,8 @@
-//! Compactions that a crash interrupted: those that count are finished, the others leave nothing behind.
+//! Recovers from a crash during compaction: committed swaps are completed, and the output of others is
+//! discarded.
 //!
-//! Ours say in [`COMPACTED`] that they count before any name changes. Apache Kafka's count once their log has the
-//! suffix `.swap`.
+//! Millstream commits a swap in the [`COMPACTED`] journal before it renames any file. Apache Kafka's swap is
+//! committed once its `.log` has the suffix `.swap`.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -16,7 +17,7 @@ use crate::format::{
 };
 use crate::segment::reader::{Step, Walk};
 
-/// A segment's file by its name.
+/// A segment file with its parsed name.
 #[derive(Clone, Copy)]
 struct Named<'a> {
     base_offset: i64,
@@ -27,9 +28,9 @@ struct Named<'a> {
 }
 
 pub(super) struct Settled {
-    /// Segments that compaction has made, as they are.
+    /// The journal's lines for the compacted segments that exist.
     pub(super) compacted: Vec<CompactedSegment>,
-    /// Files have other names now, or are gone.
+    /// Files were renamed or removed.
     pub(super) has_changed: bool,
 }
 
@@ -64,15 +65,15 @@ impl Swaps<'_> {
             is_any = true;
         }
         if is_any || is_outdated {
-            // Order: names before the word that they are there.
+            // Order: fsync the renames before the journal marks them as complete.
             self.sync().await?;
             write_atomically(self.disk, path, print_compacted(compacted)).await?;
         }
         Ok(is_any)
     }
 
-    /// The segment that was made, under either name. Apache Kafka removes it while it has not its final one; what it was to
-    /// replace has to stay then.
+    /// Whether the new segment exists, under a temporary or its final name. Apache Kafka removes it before it
+    /// has the final name, and the segments that it was to replace must then be kept.
     fn is_there(&self, line: &CompactedSegment) -> bool {
         self.files.iter().any(|file| {
             let is_it = file.fate == Fate::Cleaned || file.bytes == u64::from(line.bytes);
@@ -80,7 +81,8 @@ impl Swaps<'_> {
         })
     }
 
-    /// Apache Kafka may have compacted since, and knows nothing of these notes: then other segments lie there.
+    /// Whether the files still match a journal line. Apache Kafka does not know the journal and may have
+    /// compacted the log since.
     fn may_be_so(&self, line: &CompactedSegment) -> bool {
         let is_other = |file: &Named<'_>| {
             (line.base_offset + 1..line.next_offset).contains(&file.base_offset)
@@ -95,7 +97,7 @@ impl Swaps<'_> {
         if with(Fate::Swap).next().is_none() {
             return Ok(false);
         }
-        // Kafka: from the first one that was not finished on, the work was in vain.
+        // Kafka: all output from the first unfinished segment on is discarded.
         let first_unfinished = with(Fate::Cleaned).map(|file| file.base_offset).min().unwrap_or(i64::MAX);
         for file in with(Fate::Swap) {
             if file.base_offset >= first_unfinished {
@@ -111,7 +113,7 @@ impl Swaps<'_> {
         Ok(true)
     }
 
-    /// Removes the segments that it replaces and gives its files their names. May be done again.
+    /// Removes the replaced segments and renames the new segment's files to their final names. Idempotent.
     async fn put_in_place(&self, base_offset: i64, replaced: Range<i64>) -> Result<(), Error> {
         let is_old = |file: &&Named<'_>| {
             file.fate == Fate::InUse
@@ -150,14 +152,14 @@ impl Swaps<'_> {
         format!("{}/{name}", self.folder)
     }
 
-    /// Where a log ends that Kafka has finished writing.
+    /// The end offset of a `.log.swap` file that Kafka has finished writing.
     async fn next_offset(&self, file: &Named<'_>) -> Result<i64, Error> {
         let path = self.path(file.name);
         let failed = |error| Error::io(&path, error);
         let opened =
             self.disk.open(&path, Mode::Direct).await.map_err(|error| Error::opening(&path, error))?;
         let len = u32::try_from(file.bytes)
-            .map_err(|_| Damage::new(0, format!("{} bytes are no segment", file.bytes)).at(&path))?;
+            .map_err(|_| Damage::new(0, format!("the file has {} bytes, more than a segment can hold", file.bytes)).at(&path))?;
         let mut walk = Walk::scan(opened, 0, len);
         let mut next_offset = file.base_offset;
         loop {
@@ -183,7 +185,7 @@ impl<'a> Named<'a> {
     }
 }
 
-/// What a catalogue says, with the segments that compaction has made since it was written.
+/// Updates a catalogue entry with the segments that compaction has written since.
 pub(super) fn adopt<'a>(known: &'a Entry, compacted: &[CompactedSegment]) -> Cow<'a, Entry> {
     let (Some(first), Some(last)) = (known.segments.first(), known.segments.last()) else {
         return Cow::Borrowed(known);
@@ -192,7 +194,7 @@ pub(super) fn adopt<'a>(known: &'a Entry, compacted: &[CompactedSegment]) -> Cow
     let mut adopted = Cow::Borrowed(known);
     for line in compacted.iter().filter(|line| line.next_offset > first) {
         if line.next_offset > last {
-            // The recovery point lies in what was compacted: what was said of the segment around it is void.
+            // The recovery point is inside a compacted segment, so the entry's segments are no longer valid.
             return Cow::Owned(Entry { segments: Vec::new(), ..known.clone() });
         }
         let segment = line.describe();

@@ -1,5 +1,5 @@
-//! Where the batches of the last segment end and other bytes follow: was a write cut short, or did bytes change
-//! that were safe on disk? The rules are at the top of `recovery.rs`.
+//! Classifies the bytes after the last valid batch of the last segment as a torn write or as corruption of
+//! durable data. The rules are at the top of `recovery.rs`.
 
 use std::io;
 use std::rc::Rc;
@@ -15,19 +15,21 @@ use crate::segment::tail::{Place, WRITE_BYTES_MAX};
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// A write was in flight, as far as anybody can tell; it is cut.
+    /// As far as can be determined, a write was in flight. The file is truncated.
     Torn {
-        /// Of the last whole batch behind the bad one, if there is any: it may have been of a later write.
+        /// The last offset of the last valid batch after the invalid one, if any. That batch may belong to a
+        /// later write.
         last_whole: Option<i64>,
     },
     Damaged(String),
 }
 
-/// What a device writes in one piece, whatever happens.
+/// The unit that a device writes atomically.
 const SECTOR_BYTES: u64 = 512;
 const BLOCK: u64 = BLOCK_BYTES as u64;
 
-/// Judges what lies at `end` in a file of `len` bytes, where `found` is instead of a whole batch. Changes nothing.
+/// Classifies the bytes at `end` in a file of `len` bytes. `found` describes why they are not a valid batch.
+/// Does not modify the file.
 pub async fn judge(
     file: &Rc<dyn File>,
     end: Place,
@@ -41,39 +43,39 @@ pub async fn judge(
     }
     let behind = bad.whole_batches_behind(file).await?;
     if let Some(position) = behind.with_wrong_length {
-        return Ok(Verdict::Damaged(format!("a wrong length: the batch ends at byte {position}")));
+        return Ok(Verdict::Damaged(format!("the batch has a wrong length field: it actually ends at byte {position}")));
     }
     match behind.later_write.filter(|_| config.durability == Durability::Synced) {
-        Some(position) => Ok(Verdict::Damaged(format!("{found}, but a later batch lies at byte {position}"))),
+        Some(position) => Ok(Verdict::Damaged(format!("{found}, but a later batch starts at byte {position}"))),
         None => Ok(Verdict::Torn { last_whole: behind.last_offset }),
     }
 }
 
-/// Whether the batch that should be at `position` ends with the file or goes over into zeros, at a block's border: the rest was
-/// never there. `content` is where the last byte lies that is not zero.
+/// Whether the batch expected at `position` is incomplete because the file ends, or holds only zeros from a
+/// block boundary on. `content` is the position after the last nonzero byte.
 pub(super) async fn is_cut_short(file: &dyn File, position: u32, content: u32, len: u32) -> io::Result<bool> {
     let header = file.read_at(u64::from(position), HEADER_BYTES, Class::Background).await?;
     let end = u64::from(position) + claimed_bytes(&header).max(LENGTH_OVERHEAD_BYTES) as u64;
     Ok(content == position || end > u64::from(len) || end > u64::from(content).next_multiple_of(BLOCK))
 }
 
-/// What is instead of a whole batch.
+/// The invalid batch at the end of the valid data.
 struct Bad {
     end: Place,
-    /// Of the file.
+    /// The length of the file.
     len: u64,
-    /// As much of it as there is.
+    /// As much of the batch header as the file holds.
     header: bytes::Bytes,
 }
 
-/// What lies behind it.
+/// The valid batches found after the invalid one.
 #[derive(Default)]
 struct Behind {
-    /// Of the last whole batch.
+    /// The last offset of the last valid batch.
     last_offset: Option<i64>,
-    /// A batch that cannot be of the same write.
+    /// The position of a batch that cannot belong to the same write as the invalid one.
     later_write: Option<u64>,
-    /// The bad batch is whole up to here, where another one begins.
+    /// The invalid batch matches its checksum up to this position, where another batch starts.
     with_wrong_length: Option<u64>,
 }
 
@@ -87,15 +89,15 @@ impl Bad {
         u64::from(self.end.position)
     }
 
-    /// Where it should end, if its header is there.
+    /// The position at which the batch ends according to its header, if that is present.
     fn claimed_end(&self) -> Option<u64> {
         let is_there = self.header.len() == HEADER_BYTES && (0..=2).contains(&self.header[MAGIC_AT]);
         let claimed = claimed_bytes(&self.header);
         (is_there && claimed > HEADER_BYTES).then(|| self.position() + claimed as u64)
     }
 
-    /// Rule 1: whether some sector of it may never have been written. Then it is blank from there, or from where the content
-    /// ended before, to its own end.
+    /// Rule 1: whether some sector of the batch may never have been written. Such a sector holds zeros up to
+    /// its end, from its start or from the end of the previous content.
     async fn is_unwritten_in_part(&self, file: &dyn File) -> io::Result<bool> {
         let header_end = self.position() + HEADER_BYTES as u64;
         let end = self.claimed_end().unwrap_or(header_end);
@@ -103,17 +105,18 @@ impl Bad {
             return Ok(true);
         }
         let mut from = self.position();
-        // A sector that would hold only zeros of the offset tells nothing.
+        // Skip a first sector that would hold only the leading zeros of the base offset, since it proves
+        // nothing.
         let in_first = SECTOR_BYTES - from % SECTOR_BYTES;
         if in_first <= u64::from(self.end.offset.leading_zeros() / 8) {
             from += in_first;
         }
         let end = end.next_multiple_of(SECTOR_BYTES).min(self.len);
         while from < end {
-            // Reads end at sectors' borders, so that none is judged by its parts.
+            // End each read at a sector boundary, so that no sector is evaluated in parts.
             let stop = (from + SCAN_BYTES as u64).min(end);
             let stop = if stop < end { stop - stop % SECTOR_BYTES } else { stop };
-            let wanted = usize::try_from(stop - from).expect("a part of a segment");
+            let wanted = usize::try_from(stop - from).expect("the length fits in usize");
             let read = file.read_at(from, wanted, Class::Background).await?;
             if read.len() < wanted || has_blank_sector(from, &read) {
                 return Ok(true);
@@ -123,12 +126,12 @@ impl Bad {
         Ok(false)
     }
 
-    /// Rule 2.
+    /// Rule 2: searches for valid batches after the invalid one.
     async fn whole_batches_behind(&self, file: &Rc<dyn File>) -> io::Result<Behind> {
         let mut behind = Behind::default();
         let next_block = (self.position() + 1).next_multiple_of(BLOCK);
         let claimed_end = self.claimed_end();
-        // What lies within it may be batches that were sent as a record's value.
+        // Skip the invalid batch itself, since a record value may contain bytes that look like batches.
         let mut from = claimed_end.filter(|end| *end < self.len).unwrap_or(next_block);
         let mut limit = (self.position() + WRITE_BYTES_MAX as u64).max(from.next_multiple_of(BLOCK));
         let first = next_batch(&**file, from, self.end.offset, self.len).await?;
@@ -144,10 +147,10 @@ impl Bad {
         while let Some(found) = next_batch(&**file, from, self.end.offset, self.len).await? {
             from = found + 1;
             if claimed_end.is_none() && behind.last_offset.is_none() {
-                // Nobody knows how large the bad one was to be: this one may share its last block.
+                // The invalid batch's size is unknown, so this batch may share its last block.
                 limit = limit.max(from.next_multiple_of(BLOCK));
             }
-            let as_position = |position: u64| u32::try_from(position).expect("in a segment");
+            let as_position = |position: u64| u32::try_from(position).expect("a segment position fits in u32");
             let mut walk = Walk::scan(Rc::clone(file), as_position(found), as_position(self.len));
             while let Step::Batch { position, bytes } = walk.next().await? {
                 let Some(batch) = whole(&bytes) else { break };
@@ -157,7 +160,8 @@ impl Bad {
                 }
                 behind.last_offset = Some(batch.last_offset);
                 from = position + u64::from(batch.bytes);
-                // One that is larger than a write's limit may have been with small ones that share its blocks.
+                // A batch larger than the write limit may have been written together with small ones that
+                // share its blocks.
                 if batch.bytes as usize + BLOCK_BYTES > WRITE_BYTES_MAX {
                     limit = limit.max(from.next_multiple_of(BLOCK));
                 }
@@ -166,33 +170,34 @@ impl Bad {
         Ok(behind)
     }
 
-    /// The checksum leaves out the length, which may be all that is wrong.
+    /// Whether the batch matches its checksum if it ends at `end`. The checksum does not cover the length
+    /// field, which may be the only thing wrong.
     async fn is_whole_up_to(&self, file: &dyn File, end: u64) -> io::Result<bool> {
         const CRC_AT: usize = 17;
         const CHECKED_FROM: usize = 21;
-        // Of a length that goes over a sector's border, a part may be missing.
+        // A length field that spans a sector boundary may be torn.
         let in_first = SECTOR_BYTES - self.position() % SECTOR_BYTES;
         if claimed_bytes(&self.header) <= LENGTH_OVERHEAD_BYTES || (9..12).contains(&in_first) {
             return Ok(false);
         }
-        let bytes = usize::try_from(end - self.position()).expect("a part of a segment");
+        let bytes = usize::try_from(end - self.position()).expect("the length fits in usize");
         if !(HEADER_BYTES..=BATCH_BYTES_MAX).contains(&bytes) {
             return Ok(false);
         }
         let batch = file.read_at(self.position(), bytes, Class::Background).await?;
-        let stored = batch.get(CRC_AT..CHECKED_FROM).map(|crc| crc.try_into().expect("four bytes"));
+        let stored = batch.get(CRC_AT..CHECKED_FROM).map(|crc| crc.try_into().expect("the slice has four bytes"));
         Ok(batch.len() == bytes && stored.map(u32::from_be_bytes) == Some(crc32c(&batch[CHECKED_FROM..])))
     }
 }
 
 fn has_blank_sector(position: u64, bytes: &[u8]) -> bool {
-    let head = usize::try_from(SECTOR_BYTES - position % SECTOR_BYTES).expect("a sector").min(bytes.len());
+    let head = usize::try_from(SECTOR_BYTES - position % SECTOR_BYTES).expect("a sector size fits in usize").min(bytes.len());
     let (head, rest) = bytes.split_at(head);
     let is_blank = |sector: &[u8]| !sector.is_empty() && sector.iter().all(|byte| *byte == 0);
     is_blank(head) || rest.chunks(SECTOR_BYTES as usize).any(is_blank)
 }
 
-/// Where the next whole batch lies that may follow `offset`.
+/// The position of the next valid batch that could follow `offset`.
 async fn next_batch(file: &dyn File, mut from: u64, offset: i64, len: u64) -> io::Result<Option<u64>> {
     while from + HEADER_BYTES as u64 <= len {
         let bytes = file.read_at(from, SCAN_BYTES, Class::Background).await?;
@@ -211,10 +216,10 @@ async fn next_batch(file: &dyn File, mut from: u64, offset: i64, len: u64) -> io
     Ok(None)
 }
 
-/// Magic, length and offset are those of a batch behind `offset`.
+/// Whether the magic, length and base offset are plausible for a batch at or after `offset`.
 fn may_be_batch(bytes: &[u8], offset: i64) -> bool {
-    let length = i32::from_be_bytes(bytes[8..12].try_into().expect("four bytes"));
-    let base_offset = i64::from_be_bytes(bytes[..8].try_into().expect("eight bytes"));
+    let length = i32::from_be_bytes(bytes[8..12].try_into().expect("the slice has four bytes"));
+    let base_offset = i64::from_be_bytes(bytes[..8].try_into().expect("the slice has eight bytes"));
     bytes[MAGIC_AT] == 2 && length > 0 && (offset..offset.saturating_add(1 << 31)).contains(&base_offset)
 }
 
@@ -231,14 +236,14 @@ fn whole(bytes: &[u8]) -> Option<Facts> {
     Facts::of(&batch)
 }
 
-/// 0 if the length is not there, or none.
+/// The batch size according to its length field, or 0 if the field is missing or negative.
 fn claimed_bytes(header: &[u8]) -> usize {
-    let length = header.get(8..12).map(|length| i32::from_be_bytes(length.try_into().expect("four bytes")));
+    let length = header.get(8..12).map(|length| i32::from_be_bytes(length.try_into().expect("the slice has four bytes")));
     length.and_then(|length| usize::try_from(length).ok()).map_or(0, |length| LENGTH_OVERHEAD_BYTES + length)
 }
 
 const MAGIC_AT: usize = 16;
-/// Larger batches are not looked for.
+/// The search ignores batches larger than this.
 const BATCH_BYTES_MAX: usize = 64 << 20;
 
 #[cfg(test)]
@@ -250,7 +255,7 @@ mod tests {
         let mut bytes = vec![1; 1200];
         assert!(!has_blank_sector(100, &bytes));
         bytes[412..923].fill(0);
-        assert!(!has_blank_sector(100, &bytes), "one byte of the sector is there");
+        assert!(!has_blank_sector(100, &bytes), "one byte of the sector is nonzero");
         bytes[923] = 0;
         assert!(has_blank_sector(100, &bytes));
         assert!(has_blank_sector(511, &[0, 1, 1]));

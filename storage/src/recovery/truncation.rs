@@ -1,8 +1,9 @@
-//! What a catalogue says of a log that was cut back since it was written.
+//! Limits how far a catalogue entry is trusted if the log was truncated after the entry was written.
 //!
-//! Which catalogue a crash leaves nobody knows: it may tell of records that are gone, where others lie now. So the log notes how
-//! far it was cut and how far it had come. A catalogue that reaches further than that is younger, and right. Of any other one
-//! only what lies below the cut is believed, and only as much as of Kafka's checkpoint files.
+//! It is unknown which catalogue survives a crash, and an old one may describe records that have since been
+//! replaced. The log therefore records the truncation offset and its previous end offset. An entry that
+//! extends beyond that end offset is newer than the truncation, and correct. Of any other entry, only the
+//! part below the truncation offset is trusted, and only as far as Kafka's checkpoint files would be.
 
 use crate::Error;
 use crate::catalogue::{Entry, RecoveryPoint};
@@ -10,9 +11,9 @@ use crate::checkpoint::{Truncation, parse_truncations, print_truncations, read_w
 use crate::disk::Disk;
 use crate::format::TRUNCATED;
 
-/// To be told before anything is cut.
+/// Durably records a truncation. Must be called before any file is truncated.
 pub(crate) async fn note(disk: &dyn Disk, folder: &str, truncation: Truncation) -> Result<(), Error> {
-    // A catalogue of before the last one may still be there.
+    // Merge with the previous record, because a catalogue from before that truncation may still exist.
     let last = read(disk, folder).await?.unwrap_or(truncation);
     let both = Truncation {
         offset: truncation.offset.min(last.offset),
@@ -21,7 +22,7 @@ pub(crate) async fn note(disk: &dyn Disk, folder: &str, truncation: Truncation) 
     write_atomically(disk, &format!("{folder}/{TRUNCATED}"), print_truncations(&[both])).await
 }
 
-/// As much of a catalogue's entry as can be believed.
+/// Returns the part of a catalogue entry that can be trusted.
 pub(crate) async fn believable(disk: &dyn Disk, folder: &str, known: Entry) -> Result<Entry, Error> {
     let truncation = read(disk, folder).await?;
     let Some(truncation) = truncation.filter(|it| known.recovery.offset <= it.end_offset) else {
@@ -43,5 +44,5 @@ async fn read(disk: &dyn Disk, folder: &str) -> Result<Option<Truncation>, Error
     Ok(lines.first().copied())
 }
 
-/// A line.
+/// Size limit of the file, which has one entry.
 const BYTES_MAX: usize = 4096;

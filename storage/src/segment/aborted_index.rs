@@ -1,4 +1,5 @@
-//! Aborted transactions of a segment, for readers of committed records. Kafka's `.txnindex`, 34-byte entries.
+//! A segment's aborted transaction index, for `read_committed` consumers. Stored as Kafka's `.txnindex`, with
+//! 34-byte entries.
 
 use crate::format::{ABORTED_INDEX_ENTRY_BYTES as ENTRY_BYTES, ABORTED_INDEX_VERSION, Damage, number};
 
@@ -6,13 +7,14 @@ use crate::format::{ABORTED_INDEX_ENTRY_BYTES as ENTRY_BYTES, ABORTED_INDEX_VERS
 pub struct AbortedTransaction {
     pub producer_id: i64,
     pub first_offset: i64,
-    /// Of the abort marker.
+    /// The offset of the abort marker.
     pub last_offset: i64,
-    /// The last stable offset once the marker was written: nothing below it was undecided.
+    /// The last stable offset after the marker was written. No transaction below it was still open.
     pub last_stable_offset: i64,
 }
 
-/// In the order in which the transactions ended. Empty, it owns no memory: most segments have none.
+/// Aborted transactions in the order of their markers. Allocates nothing when empty, as it is for most
+/// segments.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AbortedIndex {
     /// Invariant: last offsets increase strictly.
@@ -23,7 +25,7 @@ impl AbortedIndex {
     pub fn decode(bytes: &[u8]) -> Result<Self, Damage> {
         if !bytes.len().is_multiple_of(ENTRY_BYTES) {
             let whole = bytes.len() - bytes.len() % ENTRY_BYTES;
-            return Err(Damage::new(whole, "a part of an aborted transaction"));
+            return Err(Damage::new(whole, "incomplete transaction index entry"));
         }
         let mut index = Self { entries: Vec::with_capacity(bytes.len() / ENTRY_BYTES) };
         for (count, entry) in bytes.chunks_exact(ENTRY_BYTES).enumerate() {
@@ -31,7 +33,7 @@ impl AbortedIndex {
             if version != ABORTED_INDEX_VERSION {
                 return Err(Damage::new(
                     count * ENTRY_BYTES,
-                    format!("version {version} of an aborted transaction"),
+                    format!("unsupported transaction index entry version {version}"),
                 ));
             }
             let field = |at| i64::from_be_bytes(number(entry, at));
@@ -42,7 +44,7 @@ impl AbortedIndex {
                 last_stable_offset: field(26),
             };
             if !index.append(transaction) {
-                let found = format!("{transaction:?} does not follow the one before");
+                let found = format!("{transaction:?} does not follow the previous entry");
                 return Err(Damage::new(count * ENTRY_BYTES, found));
             }
         }
@@ -61,7 +63,8 @@ impl AbortedIndex {
         out
     }
 
-    /// Returns false, and notes nothing, if it does not end after the last one.
+    /// Appends a transaction. Returns false and ignores it if it is invalid or does not end after the last
+    /// one.
     pub fn append(&mut self, transaction: AbortedTransaction) -> bool {
         let follows = self.entries.last().is_none_or(|last| transaction.last_offset > last.last_offset);
         let is_accepted = follows && (0..=transaction.last_offset).contains(&transaction.first_offset);
@@ -71,10 +74,10 @@ impl AbortedIndex {
         is_accepted
     }
 
-    /// Adds the transactions that touch `[from, before)` to `found`. Returns true if no later
-    /// segment can hold another.
+    /// Adds the transactions that overlap `[from, before)` to `found`. Returns true if no later segment can
+    /// hold more.
     pub fn collect(&self, from: i64, before: i64, found: &mut Vec<AbortedTransaction>) -> bool {
-        // The one before them is looked at too: it may say that there is no other.
+        // Start one entry earlier, whose last stable offset may prove that there are no matches.
         let first = self.entries.partition_point(|entry| entry.last_offset < from).saturating_sub(1);
         for entry in &self.entries[first..] {
             if entry.last_offset >= from && entry.first_offset < before {
@@ -87,7 +90,7 @@ impl AbortedIndex {
         false
     }
 
-    /// Forgets transactions that ended at `offset` or above.
+    /// Removes the transactions that ended at `offset` or above.
     pub fn truncate(&mut self, offset: i64) {
         let kept = self.entries.partition_point(|entry| entry.last_offset < offset);
         self.entries.truncate(kept);

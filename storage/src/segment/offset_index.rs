@@ -1,10 +1,10 @@
-//! Offset -> position in the segment, sparse: an entry every `index.interval.bytes` or so.
+//! A sparse index from offset to position in the segment, with an entry about every `index.interval.bytes`.
 //!
-//! An index that lacks entries makes reads slower, never wrong. On disk: Kafka's 8-byte entries.
+//! Missing entries make reads slower, never wrong. Stored as Kafka's `.index`, with 8-byte entries.
 
 use crate::format::{Damage, OFFSET_INDEX_ENTRY_BYTES as ENTRY_BYTES, number};
 
-/// A batch: its last offset relative to the segment's base, and where it begins.
+/// A batch's last offset, relative to the segment's base offset, and its start position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Entry {
     relative_offset: u32,
@@ -25,13 +25,13 @@ impl OffsetIndex {
         Self { base_offset, entries_max: segment_index_bytes / ENTRY_BYTES, entries: Vec::new() }
     }
 
-    /// Reads Kafka's form. The zeros of a preallocated file that was never trimmed are left out.
+    /// Decodes Kafka's format, ignoring the trailing zeros of a preallocated file that was never trimmed.
     pub fn decode(base_offset: i64, segment_index_bytes: usize, bytes: &[u8]) -> Result<Self, Damage> {
         let mut index = Self::new(base_offset, segment_index_bytes);
         let used = bytes.len() - bytes.iter().rev().take_while(|byte| **byte == 0).count();
         let bytes = &bytes[..used.next_multiple_of(ENTRY_BYTES).min(bytes.len())];
         if !bytes.len().is_multiple_of(ENTRY_BYTES) {
-            return Err(Damage::new(bytes.len(), "a part of an index entry"));
+            return Err(Damage::new(bytes.len(), "incomplete index entry"));
         }
         index.entries.reserve_exact(bytes.len() / ENTRY_BYTES);
         for (count, entry) in bytes.chunks_exact(ENTRY_BYTES).enumerate() {
@@ -40,7 +40,7 @@ impl OffsetIndex {
                 position: u32::from_be_bytes(number(entry, 4)),
             };
             if !index.may_follow(entry) {
-                let found = format!("index entry {entry:?} does not follow the one before");
+                let found = format!("index entry {entry:?} does not follow the previous entry");
                 return Err(Damage::new(count * ENTRY_BYTES, found));
             }
             index.entries.push(entry);
@@ -57,8 +57,8 @@ impl OffsetIndex {
         out
     }
 
-    /// Notes that the batch that ends with `last_offset` begins at `position`. Returns false, and
-    /// notes nothing, if the index is full or the entry does not follow the last.
+    /// Records that the batch ending with `last_offset` starts at `position`. Returns false and ignores the
+    /// entry if the index is full or the entry is out of order.
     pub fn append(&mut self, last_offset: i64, position: u32) -> bool {
         let Some(relative_offset) = relative(self.base_offset, last_offset) else { return false };
         let entry = Entry { relative_offset, position };
@@ -69,20 +69,20 @@ impl OffsetIndex {
         is_accepted
     }
 
-    /// The segment has to roll before the next entry.
+    /// Whether the segment has to roll before the next entry.
     pub fn is_full(&self) -> bool {
         self.entries.len() >= self.entries_max
     }
 
-    /// Where to start looking for `offset`: no batch that begins earlier holds it.
+    /// The position from which to search for `offset`. No earlier batch holds it.
     pub fn lookup(&self, offset: i64) -> u32 {
         let target = offset.saturating_sub(self.base_offset);
         let after = self.entries.partition_point(|entry| i64::from(entry.relative_offset) <= target);
         after.checked_sub(1).map_or(0, |at| self.entries[at].position)
     }
 
-    /// Where a batch begins that lies at least `bytes` beyond `position`, if one is known: how far
-    /// to read to be sure of that many bytes.
+    /// The position of the first indexed batch at least `bytes` beyond `position`. Reading up to it yields at
+    /// least that many bytes.
     pub fn position_beyond(&self, position: u32, bytes: u32) -> Option<u32> {
         let wanted = position.saturating_add(bytes);
         let at = self.entries.partition_point(|entry| entry.position < wanted);
@@ -100,7 +100,7 @@ impl OffsetIndex {
         Some((self.base_offset + i64::from(entry.relative_offset), entry.position))
     }
 
-    /// Forgets entries at `offset` and above.
+    /// Removes the entries at `offset` and above.
     pub fn truncate(&mut self, offset: i64) {
         let target = offset.saturating_sub(self.base_offset);
         let kept = self.entries.partition_point(|entry| i64::from(entry.relative_offset) < target);
@@ -115,7 +115,7 @@ impl OffsetIndex {
         self.entries.is_empty()
     }
 
-    /// Gives back spare memory: when the segment is sealed.
+    /// Frees spare capacity when the segment is sealed.
     pub fn shrink(&mut self) {
         self.entries.shrink_to_fit();
     }
@@ -131,7 +131,8 @@ impl OffsetIndex {
     }
 }
 
-/// An offset as Kafka's indexes hold it; None if the segment cannot hold it.
+/// Converts an offset to the relative form used in Kafka's indexes. `None` if it is out of the segment's
+/// range.
 pub(super) fn relative(base_offset: i64, offset: i64) -> Option<u32> {
     let relative = i32::try_from(offset.checked_sub(base_offset)?).ok()?;
     u32::try_from(relative).ok()

@@ -1,4 +1,4 @@
-//! Goes through the batches of a segment's file in order, with few large reads.
+//! A cursor over the batches in a segment file, which reads with few large I/Os.
 
 use std::io;
 use std::rc::Rc;
@@ -9,40 +9,40 @@ use protocol::records::old::entry_len;
 
 use crate::disk::{BLOCK_BYTES, Class, File};
 
-/// Bytes per read where everything will be read.
+/// The read size for a full scan.
 pub(crate) const SCAN_BYTES: usize = 1 << 20;
-/// And of the first one, for often there is little.
+/// The size of a scan's first read, which is smaller because there is often little data.
 const FIRST_SCAN_BYTES: usize = 64 << 10;
 
 pub(crate) struct Walk {
     file: Rc<dyn File>,
     class: Class,
-    /// Of the next read; grows up to the other.
+    /// The size of the next read. It doubles up to `read_bytes_max`.
     read_bytes: usize,
     read_bytes_max: usize,
-    /// Where the next batch begins.
+    /// The position of the next batch.
     position: u32,
-    /// Where the content ends.
+    /// The expected end of the content.
     end: u32,
     window: Bytes,
     window_start: u32,
-    /// The file ended here, short of `end`.
+    /// Set if the file ended at this position, before `end`.
     file_end: Option<u32>,
 }
 
-/// What lies at a position.
+/// What the cursor found at its position.
 #[derive(Debug)]
 pub(crate) enum Step {
-    /// A whole batch; its checksum is not yet compared.
+    /// A complete batch whose checksum has not been verified yet.
     Batch { position: u32, bytes: Bytes },
-    /// The content ends here.
+    /// The end of the content.
     End,
-    /// No batch.
+    /// Bytes that are not a batch.
     Bad { position: u32, found: String },
 }
 
 impl Walk {
-    /// From `position`, where a batch begins, to `end`.
+    /// Creates a cursor from the batch boundary `position` to `end`.
     pub(crate) fn new(file: Rc<dyn File>, position: u32, end: u32, read_bytes: usize, class: Class) -> Self {
         Self {
             file,
@@ -57,7 +57,7 @@ impl Walk {
         }
     }
 
-    /// For a scan to `end`, of which perhaps only a little is content.
+    /// Creates a cursor for a scan to `end`, where most of the range may be preallocated space.
     pub(crate) fn scan(file: Rc<dyn File>, position: u32, end: u32) -> Self {
         let walk = Self::new(file, position, end, FIRST_SCAN_BYTES, Class::Background);
         Self { read_bytes_max: SCAN_BYTES, ..walk }
@@ -72,23 +72,23 @@ impl Walk {
         }
     }
 
-    /// Goes back to a batch that is in the window.
+    /// Moves back to a batch in the current window.
     pub(crate) fn rewind(&mut self, position: u32) {
-        assert!((self.window_start..=self.position).contains(&position), "what was read last");
+        assert!((self.window_start..=self.position).contains(&position), "can only rewind within the current window");
         self.position = position;
     }
 
-    /// As [`Self::next`], if it can be told without another read.
+    /// As [`Self::next`], but returns `None` if that needs another read.
     pub(crate) fn next_at_hand(&mut self) -> Option<Step> {
         self.in_window().ok()
     }
 
-    /// What was read last and where it begins. It may hold part of a batch at either end.
+    /// The position and bytes of the last read. It may hold a partial batch at either end.
     pub(crate) fn window(&self) -> (u32, Bytes) {
         (self.window_start, self.window.clone())
     }
 
-    /// The next step, or how many bytes from here on are needed to tell.
+    /// The next step, or the number of bytes needed at the current position to determine it.
     fn in_window(&mut self) -> Result<Step, usize> {
         if self.position >= self.end {
             return Ok(Step::End);
@@ -101,7 +101,7 @@ impl Walk {
         }
         let wanted = wanted.unwrap_or(LENGTH_OVERHEAD_BYTES);
         if wanted > left {
-            return Ok(self.bad(format!("a batch of {wanted} bytes where {left} are left")));
+            return Ok(self.bad(format!("batch of {wanted} bytes exceeds the {left} bytes left in the segment")));
         }
         match self.file_end {
             Some(end) => Ok(self.bad(format!("the file ends at byte {end}"))),
@@ -109,14 +109,14 @@ impl Walk {
         }
     }
 
-    /// The batch here is all there, if it is one.
+    /// Parses the batch at the current position, which is entirely in the window.
     fn take(&mut self) -> Step {
         let from = (self.position - self.window_start) as usize;
         match entry_len(&self.window[from..]).and_then(|len| len.ok_or(BatchError::TooShort)) {
             Ok(len) => {
                 let bytes = self.window.slice(from..from + len);
                 let position = self.position;
-                self.position += u32::try_from(bytes.len()).expect("checked against the content");
+                self.position += u32::try_from(bytes.len()).expect("the batch fits in the segment");
                 Step::Batch { position, bytes }
             }
             Err(error) => self.bad(error.to_string()),
@@ -132,25 +132,25 @@ impl Walk {
         let (from, end) = (u64::from(self.position), u64::from(self.end));
         let start = from - from % BLOCK;
         let stop = (from + wanted.max(self.read_bytes) as u64).min(end).next_multiple_of(BLOCK);
-        let bytes = usize::try_from(stop - start).expect("a part of a segment");
+        let bytes = usize::try_from(stop - start).expect("the read size fits in usize");
         self.read_bytes = (2 * self.read_bytes).min(self.read_bytes_max);
         let mut data = self.file.read_at(start, bytes, self.class).await?;
-        data.truncate(usize::try_from(end - start).expect("a part of a segment"));
+        data.truncate(usize::try_from(end - start).expect("the length fits in usize"));
         let reached = start + data.len() as u64;
         if reached < stop.min(end) {
-            self.file_end = Some(u32::try_from(reached).expect("below the end of the content"));
+            self.file_end = Some(u32::try_from(reached).expect("a segment position fits in u32"));
         }
-        self.window_start = u32::try_from(start).expect("below the position");
+        self.window_start = u32::try_from(start).expect("a segment position fits in u32");
         self.window = data;
         Ok(())
     }
 }
 
-/// How many bytes the batch here takes, if it has a length that can be true.
+/// The size of the batch at the start of `rest`, or `None` if its length field is incomplete.
 fn wanted_bytes(rest: &[u8]) -> Option<usize> {
     let length = rest.get(LENGTH_OVERHEAD_BYTES - 4..LENGTH_OVERHEAD_BYTES)?;
-    let length = i32::from_be_bytes(length.try_into().expect("four bytes"));
-    // Anything else is judged by what parses it.
+    let length = i32::from_be_bytes(length.try_into().expect("the slice has four bytes"));
+    // A negative length is left for the parser to reject.
     Some(usize::try_from(length).map_or(0, |length| LENGTH_OVERHEAD_BYTES + length))
 }
 

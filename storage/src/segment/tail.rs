@@ -1,8 +1,8 @@
-//! The tail of a segment: batches that are not in its file yet.
+//! The tail of a segment: batches that are not yet written to its file.
 //!
-//! A tail is ordinary heap memory and costs what it holds. Readers share it without a copy. A write gathers
-//! batches into aligned buffers; they leave the tail only when it has succeeded, so a failed write can be
-//! repeated.
+//! A tail uses ordinary heap memory in proportion to its content, and readers share it without copying. A
+//! write gathers batches into block-aligned buffers. They leave the tail only after the write succeeds, so a
+//! failed write can be retried.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -13,8 +13,8 @@ use super::{Latest, Mark};
 use crate::cache::Chunk;
 use crate::disk::{BLOCK_BYTES, Disk};
 
-/// Most bytes written to a segment between two fsyncs, and so the most that a crash can leave torn. A larger
-/// batch is written alone.
+/// The most bytes written to a segment between two fsyncs, and so the most that a crash can leave torn. A
+/// larger batch is written on its own.
 pub(crate) const WRITE_BYTES_MAX: usize = 4 << 20;
 
 const BUFFER_BYTES_MAX: usize = 1 << 20;
@@ -23,7 +23,7 @@ const SHARED_BYTES_MAX: usize = 64 << 10;
 const RECENT_BATCHES: usize = 32;
 const BLOCK: u32 = BLOCK_BYTES as u32;
 
-/// Where a batch begins, and its first offset.
+/// A batch boundary in a segment: its byte position and the next offset from there on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     pub position: u32,
@@ -32,21 +32,21 @@ pub struct Place {
 
 pub(crate) struct Tail {
     segment: i64,
-    /// The end of the file's content, where `batches` begin.
+    /// The end of the data in the file, where `batches` start.
     written: Mark,
     batches: VecDeque<TailBatch>,
-    /// What is left of the last shared allocation.
+    /// The unused part of the last shared allocation.
     spare: BytesMut,
-    /// The file's last, partial block, which the next write repeats. None until it has been read.
+    /// The file's last, partial block, which the next write rewrites. `None` until it has been read.
     last_block: Option<Bytes>,
-    /// The first batch that begins in that block, or `written` if none does.
+    /// The first batch that starts in `last_block`, or `written` if none does.
     block_first: Place,
 }
 
 pub(crate) struct TailBatch {
     pub(crate) data: Bytes,
     pub(crate) base_offset: i64,
-    /// The segment up to and including this batch.
+    /// The state of the segment up to and including this batch.
     pub(crate) mark: Mark,
 }
 
@@ -56,13 +56,13 @@ impl TailBatch {
     }
 }
 
-/// One write to a segment's file, in as many buffers as it takes.
+/// One logical write to a segment file, split into as many buffers as needed.
 pub(crate) struct SegmentWrite {
-    /// Disjoint whole blocks with their positions.
+    /// Disjoint block-aligned buffers with their file positions.
     pub(crate) buffers: Vec<(u64, Bytes)>,
-    /// The same bytes for readers, once written.
+    /// The same bytes as cache chunks, for readers after the write.
     pub(crate) chunks: Vec<Chunk>,
-    /// Where the file's content ends afterwards.
+    /// The end of the file's content after the write.
     pub(crate) mark: Mark,
 }
 
@@ -73,7 +73,7 @@ impl SegmentWrite {
 }
 
 impl Tail {
-    /// An empty tail behind the content of a file.
+    /// Creates an empty tail after the file content that ends at `written`.
     pub(crate) fn new(segment: i64, written: Mark) -> Self {
         Self {
             segment,
@@ -89,7 +89,7 @@ impl Tail {
         self.written
     }
 
-    /// Where the next batch goes.
+    /// The end of the tail, where the next batch is appended.
     pub(crate) fn end(&self) -> Mark {
         self.batches.back().map_or(self.written, |last| last.mark)
     }
@@ -102,7 +102,7 @@ impl Tail {
         (self.end().end.position - self.written.end.position) as usize
     }
 
-    /// Copies a batch behind the others and lets `stamp` change the copy.
+    /// Appends a copy of `batch` and lets `stamp` modify the copy.
     pub(crate) fn push(
         &mut self,
         batch: &[u8],
@@ -127,9 +127,10 @@ impl Tail {
         self.batches.push_back(TailBatch { data, base_offset: offsets.start, mark: Mark { end, latest } });
     }
 
-    /// The batch that holds `offset`, or else the next one, and all that follow.
+    /// The batch that holds `offset`, or else the next one, and all later batches.
     pub(crate) fn batches_from(&self, offset: i64) -> impl ExactSizeIterator<Item = &TailBatch> {
-        // It is nearly always one of the last, and a binary search would miss the cache at every step.
+        // The batch is nearly always among the last few, and a binary search would miss the CPU cache at
+        // every step.
         let is_before = |batch: &TailBatch| batch.mark.end.offset <= offset;
         let recent = self.batches.iter().rev().take(RECENT_BATCHES).position(is_before);
         let first =
@@ -137,18 +138,19 @@ impl Tail {
         self.batches.range(first..)
     }
 
-    /// What has to be read from the file before the first write: its last, partial block.
+    /// The range of the file's last, partial block, if it still has to be read before the first write.
     pub(crate) fn missing(&self) -> Option<Range<u32>> {
         let end = self.written.end.position;
         self.last_block.is_none().then(|| block_of(end)..end)
     }
 
-    /// Takes in the bytes of [`Self::missing`].
+    /// Supplies the bytes of [`Self::missing`].
     pub(crate) fn fill(&mut self, bytes: &[u8]) {
         self.last_block.get_or_insert_with(|| Bytes::copy_from_slice(bytes));
     }
 
-    /// The next write: batches that end at or before `limit`, up to [`WRITE_BYTES_MAX`]. None if there are none.
+    /// Prepares a write of the batches that end at or before `limit`, up to [`WRITE_BYTES_MAX`]. `None` if
+    /// there are none.
     pub(crate) fn next_write(&self, disk: &dyn Disk, limit: u32) -> Option<SegmentWrite> {
         let start = block_of(self.written.end.position);
         let allowed = self.batches.partition_point(|batch| batch.mark.end.position <= limit);
@@ -163,7 +165,7 @@ impl Tail {
             let (blocks, chunk) = self.gather(disk, &head, from..to);
             let whole_bytes = chunk.data.len() - chunk.data.len() % BLOCK_BYTES;
             head = chunk.data.slice(whole_bytes..);
-            // A block that continues in the next buffer is written from there, and only once.
+            // A block that continues in the next buffer is written only from that buffer.
             let blocks = if to == count { blocks } else { blocks.slice(..whole_bytes) };
             if !blocks.is_empty() {
                 write.buffers.push((u64::from(start), blocks));
@@ -174,17 +176,19 @@ impl Tail {
         Some(write)
     }
 
-    /// How many batches end within `bytes` of `start`; at least those up to and including `first`.
+    /// The number of batches that end within `bytes` of `start`, and at least enough to include the one at
+    /// index `first`.
     fn count_within(&self, first: usize, start: u32, bytes: usize) -> usize {
         let limit = start as usize + bytes;
         self.batches.partition_point(|batch| batch.mark.end.position as usize <= limit).max(first + 1)
     }
 
-    /// Copies batches behind `head` into one buffer. Returns it in whole blocks, and for readers.
+    /// Copies `head` and then the batches into one buffer. Returns it padded to the block size, and as a
+    /// cache chunk.
     fn gather(&self, disk: &dyn Disk, head: &[u8], batches: Range<usize>) -> (Bytes, Chunk) {
         let (first, end) = (self.place_of(batches.start), self.batches[batches.end - 1].mark.end);
         let start = block_of(first.position);
-        assert_eq!(start + position(head.len()), first.position, "a buffer continues where the last ended");
+        assert_eq!(start + position(head.len()), first.position, "a buffer must continue where the previous one ended");
         let first = if batches.start == 0 { self.block_first } else { first };
         let bytes = (end.position - start) as usize;
         let mut buffer = disk.buffer(bytes);
@@ -205,16 +209,16 @@ impl Tail {
         (blocks, chunk)
     }
 
-    /// Where the batch with this index begins.
+    /// The start of the batch at `index`.
     fn place_of(&self, index: usize) -> Place {
         index.checked_sub(1).map_or(self.written.end, |before| self.batches[before].mark.end)
     }
 
-    /// The write is in the file: its batches leave the tail.
+    /// Removes a completed write's batches from the tail.
     pub(crate) fn complete(&mut self, write: &SegmentWrite) {
         let end = write.mark.end.position;
         let count = self.batches.partition_point(|batch| batch.mark.end.position <= end);
-        assert_eq!(self.place_of(count), write.mark.end, "a tail keeps what is being written");
+        assert_eq!(self.place_of(count), write.mark.end, "the tail must still hold the written batches");
         if block_of(end) > self.block_first.position {
             let in_block = self.batches.partition_point(|batch| batch.position() < block_of(end));
             self.block_first = self.place_of(in_block.min(count));
@@ -226,7 +230,7 @@ impl Tail {
         self.release_spare_memory();
     }
 
-    /// Drops the batches behind a position.
+    /// Drops the batches beyond `position`.
     pub(crate) fn truncate(&mut self, position: u32) {
         self.batches.truncate(self.batches.partition_point(|batch| batch.mark.end.position <= position));
         self.release_spare_memory();
@@ -328,7 +332,7 @@ mod tests {
         write(&mut tail, &mut file).unwrap();
         push(&mut tail, 50, 2);
         let chunk = write(&mut tail, &mut file).unwrap().chunks.remove(0);
-        // The second batch ends in this block; the third is the first that begins here.
+        // The second batch ends in this block; the third is the first that starts in it.
         assert_eq!((chunk.start, chunk.first_position, chunk.first_offset), (4096, 6000, 2));
         assert_eq!((chunk.end(), chunk.next_offset), (6100, 4));
     }

@@ -1,11 +1,12 @@
-//! Timestamp -> offset, sparse: from which offset on a timestamp that large was seen.
+//! A sparse index from timestamp to the offset at which a timestamp that large first occurred.
 //!
-//! On disk: Kafka's 12-byte entries, timestamps strictly increasing. The last entry of a sealed segment is its largest timestamp.
+//! Stored as Kafka's `.timeindex`, with 12-byte entries and strictly increasing timestamps. The last entry of
+//! a sealed segment holds its largest timestamp.
 
 use super::offset_index::relative;
 use crate::format::{Damage, TIME_INDEX_ENTRY_BYTES as ENTRY_BYTES, number};
 
-/// The largest timestamp so far and the offset of the batch that had it first.
+/// The largest timestamp so far, and the offset of the first batch that had it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Entry {
     timestamp: i64,
@@ -26,13 +27,13 @@ impl TimeIndex {
         Self { base_offset, entries_max: segment_index_bytes / ENTRY_BYTES, entries: Vec::new() }
     }
 
-    /// Reads Kafka's form. The zeros of a preallocated file that was never trimmed are left out.
+    /// Decodes Kafka's format, ignoring the trailing zeros of a preallocated file that was never trimmed.
     pub fn decode(base_offset: i64, segment_index_bytes: usize, bytes: &[u8]) -> Result<Self, Damage> {
         let mut index = Self::new(base_offset, segment_index_bytes);
         let used = bytes.len() - bytes.iter().rev().take_while(|byte| **byte == 0).count();
         let bytes = &bytes[..used.next_multiple_of(ENTRY_BYTES).min(bytes.len())];
         if !bytes.len().is_multiple_of(ENTRY_BYTES) {
-            return Err(Damage::new(bytes.len(), "a part of an index entry"));
+            return Err(Damage::new(bytes.len(), "incomplete index entry"));
         }
         index.entries.reserve_exact(bytes.len() / ENTRY_BYTES);
         for (count, entry) in bytes.chunks_exact(ENTRY_BYTES).enumerate() {
@@ -41,7 +42,7 @@ impl TimeIndex {
                 relative_offset: u32::from_be_bytes(number(entry, 8)),
             };
             if !index.may_follow(entry) {
-                let found = format!("index entry {entry:?} does not follow the one before");
+                let found = format!("index entry {entry:?} does not follow the previous entry");
                 return Err(Damage::new(count * ENTRY_BYTES, found));
             }
             index.entries.push(entry);
@@ -58,13 +59,13 @@ impl TimeIndex {
         out
     }
 
-    /// Notes the largest timestamp so far, together with an entry of the offset index. Returns
-    /// false, and notes nothing, if it is not larger than the last or the index is full.
+    /// Records the largest timestamp so far, alongside an offset index entry. Returns false and ignores it if
+    /// it is not larger than the last one or the index is full.
     pub fn append(&mut self, timestamp: i64, offset: i64) -> bool {
         !self.is_full() && self.append_last(timestamp, offset)
     }
 
-    /// As [`Self::append`], when the segment is sealed: there is always room for this one.
+    /// As [`Self::append`], for the final entry when the segment is sealed. One slot is reserved for it.
     pub fn append_last(&mut self, timestamp: i64, offset: i64) -> bool {
         let Some(relative_offset) = relative(self.base_offset, offset) else { return false };
         let entry = Entry { timestamp, relative_offset };
@@ -75,15 +76,15 @@ impl TimeIndex {
         is_accepted
     }
 
-    /// The segment has to roll before the next entry. One place is kept for the last.
+    /// Whether the segment has to roll before the next entry. One slot is reserved for the final entry.
     pub fn is_full(&self) -> bool {
         self.entries.len() + 1 >= self.entries_max
     }
 
-    /// The offset from which to look for the first record as late as `timestamp`: all before it are
-    /// earlier.
+    /// The offset from which to search for the first record at or after `timestamp`. All records below it are
+    /// older.
     pub fn lookup(&self, timestamp: i64) -> i64 {
-        // Only a strictly smaller maximum proves that nothing up to its entry is late enough.
+        // Only a strictly smaller maximum proves that all records up to its entry are too old.
         let after = self.entries.partition_point(|entry| entry.timestamp < timestamp);
         after.checked_sub(1).map_or(self.base_offset, |at| self.offset(self.entries[at]))
     }
@@ -99,7 +100,7 @@ impl TimeIndex {
         Some((entry.timestamp, self.offset(*entry)))
     }
 
-    /// Forgets entries at `offset` and above.
+    /// Removes the entries at `offset` and above.
     pub fn truncate(&mut self, offset: i64) {
         let target = offset.saturating_sub(self.base_offset);
         let kept = self.entries.partition_point(|entry| i64::from(entry.relative_offset) < target);
@@ -114,7 +115,7 @@ impl TimeIndex {
         self.entries.is_empty()
     }
 
-    /// Gives back spare memory: when the segment is sealed.
+    /// Frees spare capacity when the segment is sealed.
     pub fn shrink(&mut self) {
         self.entries.shrink_to_fit();
     }
@@ -124,7 +125,7 @@ impl TimeIndex {
     }
 
     fn may_follow(&self, entry: Entry) -> bool {
-        // Kafka: -1 stands for "no timestamp" and is never an entry.
+        // Kafka: -1 means "no timestamp" and is never indexed.
         let last =
             self.entries.last().map_or((NO_TIMESTAMP, 0), |last| (last.timestamp, last.relative_offset));
         entry.timestamp > last.0

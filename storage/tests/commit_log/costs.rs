@@ -1,4 +1,4 @@
-//! What the write path asks of the device and of memory, counted on one core.
+//! Counts the device operations and memory that the write path uses on one core.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -36,7 +36,7 @@ struct Core {
 }
 
 impl Core {
-    /// Every log has its file, with space reserved.
+    /// Creates a core on which every log has its file, with preallocated space.
     fn new(logs: i32, limits: Limits) -> Self {
         Self::on(MemoryDisk::new(1).immediate(), logs, limits)
     }
@@ -62,7 +62,7 @@ impl Core {
         core
     }
 
-    /// One request with a batch for each of the next logs, and a consumer that reads them.
+    /// Simulates one produce request with a batch for each of the next logs, and a consumer that reads them.
     fn produce(&mut self, batches: usize, batch: &[u8]) {
         let logs: Vec<_> =
             (self.next..self.next + batches).map(|at| &self.logs[at % self.logs.len()]).collect();
@@ -80,7 +80,7 @@ impl Core {
         self.upkeep();
         for (log, offset) in logs.iter().zip(offsets) {
             let ReadOutcome::Now(read) = log.read(offset, 1, i64::MAX, true) else {
-                panic!("read from disk")
+                panic!("the read must be served from memory")
             };
             assert_eq!(read.unwrap().bytes, batch.len());
         }
@@ -92,7 +92,7 @@ impl Core {
         self.executor.run();
     }
 
-    /// One of two cores at 60,000 records of 1 KiB a second, with a request every millisecond.
+    /// Simulates one of two cores at 60,000 records of 1 KiB per second, with one request every millisecond.
     fn run_for_ms(&mut self, duration_ms: usize) -> Counters {
         let batch = batch(1, 1024, NOW_MS);
         self.disk.reset_counters();
@@ -112,7 +112,8 @@ fn fsyncs(counters: &Counters) -> u64 {
 
 #[test]
 fn writes_and_fsyncs_do_not_grow_with_the_number_of_partitions() {
-    // Warm-up lasts until the commit log has its size, and each run until all of it was reused.
+    // The warm-up lasts until the commit log has reached its size, and each run until the entire file has
+    // been reused.
     let [few, many] = [(4, 500, 1000), (500, 4500, 3500)].map(|(logs, warm_up_ms, duration_ms)| {
         let mut core = Core::new(logs, Limits::default());
         core.run_for_ms(warm_up_ms);
@@ -120,7 +121,7 @@ fn writes_and_fsyncs_do_not_grow_with_the_number_of_partitions() {
         let counters = core.run_for_ms(duration_ms);
         assert_eq!(core.observer.batches.get() - before, 30 * duration_ms as u64);
         assert_eq!(counters.of(Operation::Read), 0);
-        // Index files alone, each of which is renamed into place.
+        // Only index files go through the page cache, and each is renamed into place.
         assert_eq!(counters.page_cache_writes, counters.of(Operation::Rename));
         [counters.of(Operation::Write), fsyncs(&counters)].map(|count| count * 1000 / duration_ms as u64)
     });

@@ -1,4 +1,4 @@
-//! Faults and truncations that meet group commits, reclaiming and background writes.
+//! Faults and truncations that coincide with group commits, region reclaiming and write-back.
 
 use std::rc::Rc;
 use std::task::{Context, Waker};
@@ -15,7 +15,7 @@ use crate::{Core, LOGS, dir};
 const ENOMEM: i32 = 12;
 
 impl Core {
-    /// No segment rolls, and small appends go to the commit log.
+    /// Creates a core on which no segment rolls and small appends go to the commit log.
     fn warm(seed: u64, file_bytes: u64) -> Self {
         let mut core = Self::new(seed, file_bytes);
         core.config.segment_bytes = 1 << 20;
@@ -85,7 +85,7 @@ fn a_region_whose_first_group_found_no_space_leaves_no_gap() {
     let context = &mut Context::from_waker(Waker::noop());
     for seed in 0..20 {
         let mut core = Core::warm(seed, 40 << 10);
-        // Each of these fills a region.
+        // Each of these appends fills a region.
         core.append_unflushed(0, 5000);
         core.append_unflushed(1, 5000);
         let (mut first, mut second) = (core.logs[0].flush(), core.logs[1].flush());
@@ -124,7 +124,7 @@ fn truncations_go_on_although_the_disk_is_too_full_for_the_commit_log_to_grow() 
     core.disk.set_capacity(2 << 20);
     core.crash(false);
     core.warm_up();
-    // More than a region holds, and more truncations than its reserve.
+    // Append more than a region holds, then truncate more often than its reserve allows.
     for _ in 0..70 {
         core.append(0, 100);
         core.run_all();
@@ -137,7 +137,7 @@ fn truncations_go_on_although_the_disk_is_too_full_for_the_commit_log_to_grow() 
 fn an_acknowledged_tail_has_its_space_after_an_append_was_taken_back() {
     for seed in 0..100 {
         let mut core = Core::warm(seed, 1 << 20);
-        // Upkeep is now due to reserve more.
+        // This append makes more preallocation due.
         core.append_unflushed(0, 10_000);
         core.executor.block_on(core.logs[0].flush());
         core.disk.fail(Fault::on(Operation::Write).errno(ENOSPC));
@@ -191,7 +191,7 @@ fn a_log_that_was_reopened_does_not_get_back_what_it_truncated() {
     let (closed, end) = (Rc::clone(&core.logs[0]), core.logs[0].end_offset());
     let entry = core.executor.block_on(closed.close()).unwrap();
     core.executor.block_on(closed.revoke_committed()).unwrap();
-    // As after a move, where its commit log is another one.
+    // Reopen without the commit log, as after a move to another log directory.
     let (disk, cache) = (Rc::new(core.disk.clone()), Rc::new(TailCache::new(0)));
     let opening = Log::open(disk, dir(0), core.config.clone(), Some(entry), cache, NOW_MS);
     core.logs[0] = core.executor.block_on(opening).unwrap();

@@ -1,5 +1,5 @@
-//! Keyed records, and the compaction of a log on a memory disk: shared by the tests of compaction.
-#![allow(dead_code, reason = "every test takes what it needs")]
+//! Shared helpers for the compaction tests: keyed records, and compacting a log on an in-memory disk.
+#![allow(dead_code, reason = "each test binary uses only some helpers")]
 #![allow(clippy::unwrap_used, reason = "part of tests")]
 
 use std::collections::BTreeSet;
@@ -44,7 +44,7 @@ pub(crate) fn tombstone(key: &str) -> Vec<u8> {
     keyed(BatchHeader::default(), 1000, &[(Some(key.into()), None)])
 }
 
-/// Jobs run on the spot, a few turns late.
+/// Hooks that run jobs inline after yielding.
 pub(crate) fn means() -> Means {
     Means {
         offload: Rc::new(|job| {
@@ -73,7 +73,7 @@ impl World {
         self.executor.block_on(log.compact(task, means()))
     }
 
-    /// From the start, with all memory it takes.
+    /// Compacts from the start of the log, with enough memory for all keys.
     pub(crate) fn compact_all(&self, log: &Rc<Log>, now_ms: i64) -> Compacted {
         let compacted = self.compact(log, task(log, 0, now_ms)).unwrap();
         self.settle(log);
@@ -84,7 +84,7 @@ impl World {
         self.read_all(log, 5000).unwrap().iter().flat_map(records_of).collect()
     }
 
-    /// What a reader of committed records is given, by the client's rules.
+    /// The records that a `read_committed` consumer sees, filtered as a client would.
     pub(crate) fn committed(&self, log: &Rc<Log>) -> Vec<Kept> {
         let aborted = log.aborted_transactions(log.start_offset(), log.durable_offset());
         let mut aborted = self.executor.block_on(aborted).unwrap();
@@ -108,7 +108,7 @@ impl World {
     }
 }
 
-/// Records of clients.
+/// The records of a data batch. Empty for a control batch.
 pub(crate) fn records_of(bytes: &Bytes) -> Vec<Kept> {
     let batch = BatchView::parse(bytes).unwrap();
     batch.verify_crc().unwrap();

@@ -1,6 +1,7 @@
-//! One run: a compacted log and its model, a list of all records there ever were, and a seed that says what happens.
+//! One seeded run of random operations on a compacted log, checked against a model that lists every appended
+//! record.
 #![allow(clippy::unwrap_used, reason = "part of tests")]
-#![allow(clippy::disallowed_methods, reason = "files are left for another program")]
+#![allow(clippy::disallowed_methods, reason = "the files are exported for another program")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -17,14 +18,14 @@ use storage::log::{Log, LogConfig};
 use super::cleaning::{CODECS, Kept, KeyValue, keyed, means};
 use super::world::{NOW_MS, World};
 
-/// A record in the log, and whether it counts.
+/// An appended record and its transaction.
 struct Appended {
     record: Kept,
-    /// The transaction it is in, by the offset of its first batch and its producer.
+    /// The record's transaction, identified by its first offset and producer id.
     transaction: Option<(i64, i64)>,
 }
 
-/// What was known when the log ended there.
+/// The model's state when the log ended at `end`.
 #[derive(Clone)]
 struct Then {
     end: i64,
@@ -35,14 +36,14 @@ struct Then {
 #[derive(Default)]
 struct Model {
     records: Vec<Appended>,
-    /// After each append.
+    /// The state after each append.
     history: Vec<Then>,
-    /// By the transaction's first offset and producer; None: open.
+    /// Whether each transaction committed, by first offset and producer id. `None` while it is open.
     outcomes: BTreeMap<(i64, i64), Option<bool>>,
-    /// By producer: next sequence, open transaction.
+    /// The next sequence number and open transaction of each producer.
     producers: BTreeMap<i64, (i32, Option<(i64, i64)>)>,
     start: i64,
-    /// A catalogue may tell of any start that there once was.
+    /// The highest start offset so far. A catalogue may hold any earlier one.
     start_max: i64,
 }
 
@@ -64,7 +65,7 @@ pub(crate) struct Run {
     model: Model,
     checkpoints: Vec<Entry>,
     first_dirty: i64,
-    /// The log's end when it was last compacted. What counted then was replicated up to there, and stays.
+    /// The log end offset at the last compaction. Data up to there counts as replicated and is not truncated.
     compacted_end: i64,
     now_ms: i64,
     delete_retention_ms: i64,
@@ -117,7 +118,8 @@ impl Run {
         self.leave_for_kafkas_tool();
     }
 
-    /// Where the environment says: what it has to say of the files is no part of this test.
+    /// Exports the files to `MILLSTREAM_LEAVE_IN`, if set, for checking with Kafka's dump tool outside this
+    /// test.
     fn leave_for_kafkas_tool(&self) {
         let Ok(folder) = std::env::var("MILLSTREAM_LEAVE_IN") else { return };
         for path in self.world.disk.paths() {
@@ -319,7 +321,7 @@ impl Run {
         self.crash(known);
     }
 
-    // Ends and beginnings
+    // Crashes, reopening and truncation
 
     fn any_checkpoint(&mut self) -> Option<Entry> {
         match self.random.below(4) {
@@ -370,7 +372,7 @@ impl Run {
         self.take_over();
     }
 
-    /// Another leader has less, or nothing of it; perhaps with a crash before that is done.
+    /// Truncates or restarts the log as for a new leader, possibly crashing before that completes.
     fn cut_back(&mut self) {
         let begins_anew = self.random.one_in(5);
         if begins_anew && self.random.one_in(2) {
@@ -392,7 +394,7 @@ impl Run {
             self.world.executor.run();
         }
         if crashes && begins_anew {
-            // What was replicated goes, too, so that what is left says nothing.
+            // A restart also removes replicated data, so the model cannot check the remaining records.
             self.check_batches();
             self.world.executor.block_on(self.log.restart_at(offset)).unwrap();
         }
@@ -417,14 +419,15 @@ impl Run {
         self.model.start_max = self.model.start_max.max(offset);
     }
 
-    /// A crash may bring back what was deleted a moment ago. Everything else is as it was.
+    /// Checks a reopened log and updates the model. A crash may bring back recently deleted records, but
+    /// changes nothing else.
     fn take_over(&mut self) {
         assert!(self.log.start_offset() <= self.model.start_max);
         self.model.start = self.log.start_offset();
         for (id, (next_sequence, open)) in &self.model.producers {
             let producers = self.log.producers();
             let Some(producer) = producers.get(*id) else {
-                // All it wrote may lie below the start.
+                // All of the producer's batches may be below the log start offset.
                 assert!(open.is_none_or(|(first, _)| first < self.model.start) && self.model.start > 0);
                 continue;
             };
@@ -444,24 +447,24 @@ impl Run {
         let all = self.world.records(&self.log);
         let by_offset: BTreeMap<i64, &Appended> =
             self.model.records.iter().map(|one| (one.record.offset, one)).collect();
-        assert!(all.windows(2).all(|pair| pair[0].offset < pair[1].offset), "offsets rise");
+        assert!(all.windows(2).all(|pair| pair[0].offset < pair[1].offset), "offsets must increase");
         for record in &all {
-            assert_eq!(record, &by_offset[&record.offset].record, "a record is what it was");
+            assert_eq!(record, &by_offset[&record.offset].record, "records must be unchanged");
         }
         let found: BTreeSet<i64> = all.iter().map(|record| record.offset).collect();
         let (start, first_dirty) = (self.model.start, self.first_dirty);
         let dirty = by_offset.range(first_dirty.max(start)..).map(|(offset, _)| offset);
         let active = self.log.compaction_facts().segments.last().unwrap().base_offset;
-        // The log may have been cut back into what was compacted.
+        // The log may have been truncated into the compacted range.
         let stable = active.max(self.compacted_end);
         for offset in dirty.filter(|offset| **offset >= stable) {
-            assert!(found.contains(offset), "{offset} lies in the active segment");
+            assert!(found.contains(offset), "offset {offset} is in the active segment and must be kept");
         }
         self.check_committed();
         self.check_batches();
     }
 
-    /// Whoever reads committed records from the start and remembers the newest of each key has what the model has.
+    /// Checks that a `read_committed` consumer that keeps the newest record of each key matches the model.
     fn check_committed(&self) {
         let stable = self.log.producers().first_unstable_offset().unwrap_or(i64::MAX);
         let mut expected: BTreeMap<&[u8], &Kept> = BTreeMap::new();
@@ -478,7 +481,7 @@ impl Run {
                 expected.insert(key, record);
                 lost.remove(key);
             } else {
-                // Deleted by the start; an older one may not come back.
+                // The record is below the log start offset, and an older one must not reappear.
                 expected.remove(key);
                 lost.insert(key);
             }
@@ -488,14 +491,14 @@ impl Run {
         for record in committed.iter().filter(|one| one.offset < stable && one.offset >= self.model.start) {
             let by_offset = self.model.records.iter().find(|one| one.record.offset == record.offset).unwrap();
             let outcome = by_offset.transaction.map(|one| self.model.outcomes[&one]);
-            assert_ne!(outcome, Some(Some(false)), "an aborted record is shown: {record:?}");
+            assert_ne!(outcome, Some(Some(false)), "an aborted record is visible: {record:?}");
             match (&record.key, &record.value) {
                 (Some(key), Some(_)) => _ = found.insert(key, record),
                 (Some(key), None) => _ = found.remove(key.as_slice()),
                 (None, _) => {}
             }
         }
-        // Of what was deleted and came back after a crash the newest may be gone already.
+        // Among deleted records that came back after a crash, the newest may already have been removed.
         let counts = |kept: &&Kept| kept.offset >= self.model.start_max;
         found.retain(|_, kept| counts(kept));
         expected.retain(|_, kept| counts(kept));
@@ -505,7 +508,7 @@ impl Run {
         }
     }
 
-    /// None of them may go yet, if it is the newest of its key.
+    /// Checks that each key's newest record is present, since no tombstone can have expired yet.
     fn check_tombstones(&self, committed: &[Kept], stable: i64) {
         let mut newest: BTreeMap<&[u8], &Kept> = BTreeMap::new();
         for Appended { record, transaction } in &self.model.records {
@@ -532,8 +535,8 @@ impl Run {
     fn check_that_nothing_is_there_twice(&self) {
         let mut seen = BTreeSet::new();
         for record in self.world.records(&self.log).into_iter().filter(|one| one.offset < self.first_dirty) {
-            let key = record.key.expect("records without a key are gone");
-            assert!(seen.insert(key), "twice: {:?}", record.offset);
+            let key = record.key.expect("records without a key must have been removed");
+            assert!(seen.insert(key), "duplicate key at offset {:?}", record.offset);
         }
     }
 }

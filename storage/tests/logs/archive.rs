@@ -1,10 +1,10 @@
-//! Data directories in an archive, for tests.
+//! Reads data directories from tar archives, for tests.
 
 use std::collections::BTreeMap;
 
 pub(crate) type Files = BTreeMap<String, Vec<u8>>;
 
-/// Files of an archive, by their paths below its one folder.
+/// Extracts an archive's files, keyed by their paths below its top-level directory.
 pub(crate) fn unpack(archive: &[u8]) -> Files {
     const BLOCK: usize = 512;
     let text = |field: &[u8]| String::from_utf8_lossy(field).trim_end_matches('\0').trim().to_owned();

@@ -1,5 +1,5 @@
-//! A log on a memory disk, and batches to put into it: shared by the tests of the log.
-#![allow(dead_code, reason = "every test takes what it needs")]
+//! Shared helpers for the log tests: a log on an in-memory disk, and batches to append to it.
+#![allow(dead_code, reason = "each test binary uses only some helpers")]
 #![allow(clippy::unwrap_used, reason = "part of tests")]
 
 use std::rc::Rc;
@@ -37,7 +37,7 @@ impl World {
         Self { disk, executor: Executor::new(seed), config, cache: Rc::new(TailCache::new(64 << 20)) }
     }
 
-    /// The same log after a power cut.
+    /// The same disk after a power loss.
     pub(crate) fn crashed(self, seed: u64) -> Self {
         self.executor.kill();
         Self::on(self.disk.crash(seed), seed, self.config)
@@ -53,7 +53,7 @@ impl World {
         self.try_open(known).unwrap()
     }
 
-    /// Runs flush and upkeep until nothing is left to do.
+    /// Runs flushes and maintenance until there is no work left.
     pub(crate) fn settle(&self, log: &Rc<Log>) {
         loop {
             if log.needs_flush() {
@@ -66,7 +66,7 @@ impl World {
         }
     }
 
-    /// Appends and waits until it is durable.
+    /// Appends a batch and waits until it is durable.
     pub(crate) fn append(&self, log: &Rc<Log>, batch: &[u8]) -> Appended {
         let appended = log.append(batch, stamp(), NOW_MS).unwrap();
         self.settle(log);
@@ -92,13 +92,13 @@ impl World {
         }
     }
 
-    /// Every batch from the log's start to its end, in reads of at most so many bytes.
+    /// Reads every batch in the log, in reads of at most `bytes_max`.
     pub(crate) fn read_all(&self, log: &Rc<Log>, bytes_max: usize) -> Result<Vec<Bytes>, Error> {
         let mut all = Vec::new();
         let mut from = log.start_offset();
         while from < log.durable_offset() {
             let slices = self.read(log, from, bytes_max)?;
-            assert!(slices.next_offset > from, "a read gets on");
+            assert!(slices.next_offset > from, "a read must make progress");
             assert_eq!(slices.bytes, slices.parts.iter().map(Bytes::len).sum::<usize>());
             all.extend(split(&slices));
             from = slices.next_offset;
@@ -115,7 +115,7 @@ pub(crate) fn stamp() -> Stamp {
     Stamp { leader_epoch: 5, log_append_time: None, offsets: Offsets::Assign }
 }
 
-/// Whole batches and nothing else.
+/// Splits a read's result into batches, and checks that it holds nothing else.
 pub(crate) fn split(slices: &Slices) -> Vec<Bytes> {
     slices.parts.iter().flat_map(|part| split_bytes(part)).collect()
 }
@@ -128,7 +128,7 @@ pub(crate) fn split_bytes(part: &[u8]) -> Vec<Bytes> {
         batch.verify_crc().unwrap();
         split.push(Bytes::copy_from_slice(batch.bytes()));
     }
-    assert!(walk.rest().is_empty(), "only whole batches are served");
+    assert!(walk.rest().is_empty(), "only complete batches are served");
     split
 }
 
@@ -146,7 +146,7 @@ pub(crate) fn of_producer(header: BatchHeader, count: usize, bytes: usize, times
     builder.build().unwrap()
 }
 
-/// As a leader stamps it.
+/// The batch as stored by a leader at `base_offset`.
 pub(crate) fn stamped(batch: &[u8], base_offset: i64) -> Vec<u8> {
     let mut batch = batch.to_vec();
     protocol::records::batch::stamp(&mut batch, base_offset, stamp().leader_epoch, None);

@@ -1,4 +1,4 @@
-//! Another leader has less, or something else: the log is cut back, or begins anew.
+//! Simulates a new leader with less or different data: the log is truncated, or restarted at a new offset.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -16,7 +16,7 @@ struct Cut {
 }
 
 impl Run {
-    /// Nobody appends meanwhile; all else goes on.
+    /// Truncates or restarts the log. Appends pause meanwhile; all other work continues.
     pub(super) fn cut_back(&mut self) {
         self.collect();
         if self.log.fenced().is_some() {
@@ -32,7 +32,7 @@ impl Run {
         self.read_meanwhile();
         let mut result = self.try_to_cut(cut);
         if matches!(result, Some(Err(_))) && self.log.fenced().is_none() && self.random.one_in(2) {
-            // With a good disk it may be done again.
+            // The truncation can be retried once the disk is healthy.
             self.heal();
             result = self.try_to_cut(cut);
         }
@@ -48,7 +48,7 @@ impl Run {
         }
     }
 
-    /// None: a crash is to come before it is done.
+    /// Runs a truncation. Returns `None` if it has not finished, in which case a crash follows.
     fn try_to_cut(&mut self, Cut { offset, begins_anew }: Cut) -> Option<Result<(), Error>> {
         let ended = Rc::new(RefCell::new(None));
         let (log, result) = (Rc::clone(&self.log), Rc::clone(&ended));
@@ -62,7 +62,7 @@ impl Run {
         } else {
             self.world.executor.run();
         }
-        // Who waited may have been told before something was cut.
+        // Waiters may have been acknowledged before their data was truncated.
         self.ended.borrow_mut().retain(|(next_offset, result)| result.is_err() || *next_offset <= offset);
         ended.take()
     }
@@ -72,7 +72,7 @@ impl Run {
             self.model.restart_at(offset);
             self.start_max = offset;
         } else {
-            // What was not durable may have found no room.
+            // Data that was not durable may have been rolled back for lack of space.
             self.model.truncate(if self.has_fault { offset.min(self.log.end_offset()) } else { offset });
         }
         assert_eq!(self.bounds(), (self.model.start, self.model.end()));
@@ -80,7 +80,7 @@ impl Run {
         self.check_what_follows_from_batches();
     }
 
-    /// Whatever was to go is there or not, but for a hole.
+    /// Crashes and reopens the log. The data to be truncated may or may not remain, but there is no hole.
     fn reopen_cut(&mut self, Cut { offset, begins_anew }: Cut) {
         let loses_power = self.random.one_in(2);
         self.crash(loses_power);
@@ -89,7 +89,7 @@ impl Run {
         self.open_again(begins_anew.then_some(offset));
     }
 
-    /// Gets what the log has, or had, or nothing.
+    /// Starts concurrent reads, which must return current data, earlier data or nothing.
     fn read_meanwhile(&mut self) {
         let (start, durable) = (self.log.start_offset(), self.log.durable_offset());
         for _ in 0..self.random.below(3) {
@@ -99,7 +99,7 @@ impl Run {
             self.world.executor.spawn(async move {
                 let Ok(slices) = read.await else { return };
                 for found in split(&slices) {
-                    assert!(batches.iter().any(|batch| batch.bytes == found), "nobody appended this");
+                    assert!(batches.iter().any(|batch| batch.bytes == found), "read a batch that was never appended");
                 }
             });
         }

@@ -1,4 +1,4 @@
-//! What the log should hold.
+//! A model of the data that the log should hold.
 #![allow(clippy::unwrap_used, reason = "part of tests")]
 
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 pub(crate) struct Batch {
     pub(crate) base_offset: i64,
     pub(crate) next_offset: i64,
-    /// As the leader stamped it.
+    /// The batch as stored by the leader.
     pub(crate) bytes: Vec<u8>,
     pub(crate) timestamp: i64,
     pub(crate) producer: Option<Sent>,
@@ -24,14 +24,14 @@ pub(crate) struct Sent {
 
 #[derive(Default)]
 pub(crate) struct Model {
-    /// Where the log began, the last time that it did.
+    /// The offset at which the log was last created or restarted.
     pub(crate) origin: i64,
-    /// All there ever was since and still counts, without gaps.
+    /// All batches since `origin` that were not rolled back or truncated, without gaps.
     pub(crate) batches: Vec<Batch>,
-    /// Everything below was acknowledged, or seen by a reader.
+    /// Everything below this offset was acknowledged or seen by a reader.
     pub(crate) acked: i64,
     pub(crate) start: i64,
-    /// Appended, never acknowledged, and no longer counted on; a crash may bring it back.
+    /// Unacknowledged batches that were rolled back. A crash may bring them back.
     pub(crate) lost: Vec<Batch>,
 }
 
@@ -40,17 +40,17 @@ impl Model {
         self.batches.last().map_or(self.origin, |batch| batch.next_offset)
     }
 
-    /// The log took back what it had no room for.
+    /// Records that the log rolled back to `end` for lack of space.
     pub(crate) fn shrink_to(&mut self, end: i64) {
         while self.end() > end {
-            let batch = self.batches.pop().expect("there is one");
-            assert!(batch.base_offset >= self.acked, "acknowledged, and taken back: {batch:?}");
+            let batch = self.batches.pop().expect("the model has a batch to roll back");
+            assert!(batch.base_offset >= self.acked, "an acknowledged batch was rolled back: {batch:?}");
             self.lost.push(batch);
         }
         assert_eq!(self.end(), end);
     }
 
-    /// The records from `offset` on have never been, nor has what was taken back before.
+    /// Permanently removes the records from `offset` on, and all rolled-back batches.
     pub(crate) fn truncate(&mut self, offset: i64) {
         self.batches.retain(|batch| batch.next_offset <= offset);
         self.lost.clear();
@@ -58,7 +58,7 @@ impl Model {
         self.acked = self.end();
     }
 
-    /// Where the last batch ends that has no offset from `offset` on.
+    /// The end of the last batch that is entirely below `offset`.
     pub(crate) fn end_before(&self, offset: i64) -> i64 {
         let kept = self.batches.iter().take_while(|batch| batch.next_offset <= offset);
         kept.last().map_or(self.origin, |batch| batch.next_offset)
@@ -68,10 +68,10 @@ impl Model {
         *self = Self { origin: offset, start: offset, acked: offset, ..Self::default() };
     }
 
-    /// What a log holds that was just recovered; `found` begins at its start.
+    /// Checks and adopts the content of a recovered log. `found` starts at the log start offset.
     pub(crate) fn adopt(&mut self, start: i64, found: &[(i64, Vec<u8>)], end: i64) {
         assert!(end >= self.acked, "acknowledged up to {}, recovered up to {end}", self.acked);
-        assert!(start <= self.start.max(end), "the start moved on by itself");
+        assert!(start <= self.start.max(end), "recovery advanced the log start offset");
         let known: BTreeMap<i64, Vec<&Batch>> = self.batches.iter().chain(&self.lost).fold(
             BTreeMap::new(),
             |mut known: BTreeMap<i64, Vec<&Batch>>, batch| {
@@ -83,18 +83,18 @@ impl Model {
         let mut batches: Vec<Batch> = self.batches[..below].to_vec();
         let mut next = batches.last().map_or(self.origin, |batch| batch.next_offset);
         for (base_offset, bytes) in found {
-            assert_eq!(*base_offset, next, "a gap");
+            assert_eq!(*base_offset, next, "the recovered log has a gap");
             let candidates = known.get(base_offset).map_or(&[][..], |known| known);
             let batch = candidates.iter().find(|batch| batch.bytes == *bytes);
-            let batch = batch.unwrap_or_else(|| panic!("nobody appended what is at {base_offset}"));
+            let batch = batch.unwrap_or_else(|| panic!("the batch at offset {base_offset} was never appended"));
             if *base_offset < self.acked {
                 let acked = self.batches.iter().find(|batch| batch.base_offset == *base_offset);
-                assert_eq!(acked.map(|acked| &acked.bytes), Some(bytes), "another batch was acknowledged");
+                assert_eq!(acked.map(|acked| &acked.bytes), Some(bytes), "a different batch was acknowledged at this offset");
             }
             next = batch.next_offset;
             batches.push((*batch).clone());
         }
-        assert_eq!(next, end, "what is there is readable");
+        assert_eq!(next, end, "all recovered data must be readable");
         self.batches = batches;
         self.lost.clear();
         self.acked = end;
@@ -105,7 +105,7 @@ impl Model {
         self.batches.iter().rev().find(|batch| batch.producer.is_some_and(|sent| sent.id == producer_id))
     }
 
-    /// The first durable record as late as `timestamp`: records are a millisecond apart within a batch.
+    /// The first durable record with at least `timestamp`. Records within a batch are one millisecond apart.
     pub(crate) fn first_as_late_as(&self, timestamp: i64, end: i64) -> Option<(i64, i64)> {
         let live = self.batches.iter().filter(|batch| batch.next_offset <= end);
         live.flat_map(|batch| {

@@ -1,4 +1,4 @@
-//! One run: a log, its model, and a seed that says what happens next.
+//! One seeded run of random operations on a log, checked against a model.
 #![allow(clippy::unwrap_used, reason = "part of tests")]
 
 #[path = "cutting.rs"]
@@ -28,24 +28,24 @@ pub(crate) struct Run {
     world: World,
     log: Rc<Log>,
     model: Model,
-    /// What became of waits: the offset waited for, and how it ended.
+    /// Completed waits: the awaited offset and the result.
     ended: Rc<RefCell<Vec<Ended>>>,
-    /// What catalogues said, oldest first. Any of them may be what a crash left.
+    /// Catalogue entries, oldest first. A crash may leave any of them.
     checkpoints: Vec<Entry>,
     /// Producer ids in use.
     producers: Vec<i64>,
     next_producer: i64,
     clock: i64,
     has_fault: bool,
-    /// Of its half; zero for none.
+    /// Half the size of the commit log file, or zero for no commit log.
     commit_log_bytes: u64,
     commit_log: Option<Rc<CommitLog>>,
     commit_logs: u64,
-    /// Of the leader that appends.
+    /// The leader epoch of new appends.
     epoch: i32,
-    /// How far the log had come when it was cut back.
+    /// The highest log end offset at any truncation.
     cut_end: i64,
-    /// The highest start since it began.
+    /// The highest log start offset since the log was last created or restarted.
     start_max: i64,
 }
 
@@ -89,7 +89,7 @@ impl Run {
         run
     }
 
-    /// A new one, of which the log takes the next flushes.
+    /// Creates a new commit log for the log's next flushes.
     fn use_commit_log(&mut self) {
         if self.commit_log_bytes == 0 {
             return;
@@ -105,7 +105,7 @@ impl Run {
         self.log.commit_with(Rc::clone(&commit_log));
         let preparing = commit_log.prepare();
         self.world.executor.spawn(async move {
-            // Without it the log flushes for itself.
+            // If this fails, the log writes its segments directly.
             let _ = preparing.await;
         });
         self.commit_log = Some(commit_log);
@@ -123,7 +123,7 @@ impl Run {
         }
         self.append_plain();
         self.settle();
-        assert_eq!(self.model.acked, self.model.end(), "with a good disk everything is acknowledged");
+        assert_eq!(self.model.acked, self.model.end(), "on a healthy disk every append is acknowledged");
         self.check_everything();
         self.close();
         self.check_everything();
@@ -188,7 +188,7 @@ impl Run {
             let gap = self.sent_batch(id, epoch, base_sequence + 7, count, bytes);
             match self.log.append(&gap, stamp(), NOW_MS) {
                 Err(AppendError::OutOfOrderSequence | AppendError::Storage(_)) => {}
-                other => panic!("a gap was taken in: {other:?}"),
+                other => panic!("a sequence gap was accepted: {other:?}"),
             }
             return;
         }
@@ -213,7 +213,7 @@ impl Run {
         self.collect();
         let mut bytes = batch.to_vec();
         protocol::records::batch::stamp(&mut bytes, self.model.end(), self.epoch, None);
-        // It comes from another leader, or this log is the leader's.
+        // Append as a follower or as the leader.
         let appended = match self.random.one_in(4) && self.log.end_offset() == self.model.end() {
             true => self.log.append(&bytes, Stamp { offsets: Offsets::Keep, ..stamp() }, NOW_MS),
             false => self.log.append(batch, Stamp { leader_epoch: self.epoch, ..stamp() }, NOW_MS),
@@ -240,7 +240,7 @@ impl Run {
         });
     }
 
-    /// What a broker does after each append and each flush.
+    /// Spawns the work that a broker starts after each append and each flush.
     fn spawn_work(&mut self) {
         if self.log.needs_flush() {
             self.world.executor.spawn(self.log.flush());
@@ -256,7 +256,7 @@ impl Run {
         }
     }
 
-    /// A producer that heard nothing sends its last batch again.
+    /// Resends a producer's last batch, as after a lost response.
     fn retry(&mut self) {
         let id = self.any_producer();
         let Some(last) = self.model.last_of(id).cloned() else { return };
@@ -268,7 +268,7 @@ impl Run {
                 self.wait_for(last.next_offset);
             }
             Err(AppendError::Storage(Error::Fenced(_))) => {}
-            Err(error) => panic!("a retry was refused: {error}"),
+            Err(error) => panic!("a retry was rejected: {error}"),
         }
     }
 
@@ -303,7 +303,7 @@ impl Run {
         }
     }
 
-    /// Takes note of what was acknowledged and what was taken back.
+    /// Updates the model with the appends that were acknowledged or rolled back.
     fn collect(&mut self) {
         self.start_max = self.start_max.max(self.log.start_offset());
         let end = self.log.end_offset();
@@ -313,16 +313,16 @@ impl Run {
                     assert!(self.log.durable_offset() >= next_offset);
                     self.model.acked = self.model.acked.max(next_offset);
                 }
-                Err(Error::Full) => assert!(self.has_fault, "there was room"),
-                Err(Error::Fenced(why)) => assert!(self.log.fenced().is_some() || why.contains("cut back")),
+                Err(Error::Full) => assert!(self.has_fault, "the disk was not full"),
+                Err(Error::Fenced(why)) => assert!(self.log.fenced().is_some() || why.contains("being truncated")),
                 Err(error) => panic!("{error}"),
             }
         }
         if end < self.model.end() {
-            assert!(self.has_fault, "nothing failed, and something was taken back");
+            assert!(self.has_fault, "an append was rolled back without a fault");
             self.model.shrink_to(end);
         }
-        // A reader may have seen it.
+        // A reader may have seen any durable data.
         self.model.acked = self.model.acked.max(self.log.durable_offset());
         assert!(self.has_fault || self.log.fenced().is_none(), "{:?}", self.log.fenced());
     }
@@ -334,7 +334,7 @@ impl Run {
             ReadOutcome::Now(read) => read,
             ReadOutcome::Later(read) => {
                 let read = self.world.executor.block_on(read);
-                // While whatever is done next is done.
+                // Read ahead concurrently with the next step.
                 if let Some(ahead) = self.log.read_ahead() {
                     self.world.executor.spawn(ahead);
                 }
@@ -379,7 +379,7 @@ impl Run {
         match self.world.executor.block_on(lookup) {
             Ok(found) => {
                 let found = found.map(|found| (found.timestamp, found.offset));
-                // What became durable meanwhile may be found too.
+                // Records that became durable during the lookup may be found too.
                 let after = self.model.first_as_late_as(timestamp, self.log.durable_offset());
                 assert!(found == before || found == after, "{found:?} instead of {before:?}");
             }
@@ -405,7 +405,7 @@ impl Run {
         Ok(all.iter().map(|bytes| (base_offset(bytes), bytes.to_vec())).collect())
     }
 
-    // Ends and beginnings
+    // Deletion, closing, crashes and reopening
 
     fn move_start(&mut self) {
         self.collect();
@@ -417,7 +417,7 @@ impl Run {
         self.model.start = self.log.delete_before(offset, NOW_MS).unwrap();
     }
 
-    /// Retention, with any limits.
+    /// Applies retention with random limits.
     fn expire(&mut self) {
         self.collect();
         if self.log.fenced().is_some() {
@@ -442,7 +442,7 @@ impl Run {
         if let Some(sweep) = self.log.next_sweep_ms() {
             let (log, now_ms) = (Rc::clone(&self.log), sweep - self.random.below(2) as i64);
             self.world.executor.spawn(async move {
-                // What is left is removed by the next opening.
+                // The next open removes any files that remain.
                 let _ = log.sweep(now_ms).await;
             });
         }
@@ -457,7 +457,7 @@ impl Run {
         self.checkpoints.push(self.log.checkpoint());
     }
 
-    /// What the catalogue says after a crash: the newest, an old one, or nothing.
+    /// Picks the catalogue entry that survives a crash: the newest, an older one, or none.
     fn any_checkpoint(&mut self) -> Option<Entry> {
         match self.random.below(4) {
             0 => None,
@@ -472,7 +472,7 @@ impl Run {
     fn close(&mut self) {
         self.collect();
         let closed = self.world.executor.block_on(self.log.close());
-        // Waits that the last flush ended.
+        // Collect the waits that the last flush completed.
         let (end, durable) = (self.log.end_offset(), self.log.durable_offset());
         self.world.executor.run();
         for (next_offset, result) in self.ended.take() {
@@ -487,7 +487,7 @@ impl Run {
                 self.checkpoints.push(stale);
                 if let Some(commit_log) = self.commit_log.take() {
                     match self.world.executor.block_on(commit_log.remove()) {
-                        Ok(removed) => assert!(removed, "a log that was closed in order needs nothing more"),
+                        Ok(removed) => assert!(removed, "a cleanly closed log must not need its commit log"),
                         Err(error) => assert!(self.has_fault, "{error}"),
                     }
                 }
@@ -503,8 +503,7 @@ impl Run {
         }
     }
 
-    /// The process or the power fails, wherever things are; then the log is opened, perhaps with another
-    /// crash half-way.
+    /// Simulates a process crash or power loss and reopens the log, possibly crashing again during recovery.
     fn reopen(&mut self, loses_power: bool) {
         self.collect();
         self.model.acked = self.model.acked.max(self.log.durable_offset());
@@ -538,7 +537,7 @@ impl Run {
         self.use_commit_log();
     }
 
-    /// What a crash of this kind has to leave.
+    /// Lowers the acknowledged offset to what this kind of crash must preserve.
     fn lower_promise(&mut self, loses_power: bool) {
         if loses_power && self.world.config.durability == Durability::Written {
             self.model.acked = self.model.acked.min(self.log.checkpoint().recovery.offset);
@@ -566,7 +565,7 @@ impl Run {
         })
     }
 
-    /// The model follows what was recovered, once that was found to be right.
+    /// Checks the recovered log and updates the model to match it.
     fn take_over(&mut self) {
         let (start, end) = (self.log.start_offset(), self.log.end_offset());
         assert_eq!(self.log.durable_offset(), end);
@@ -577,7 +576,7 @@ impl Run {
 
     fn check_what_follows_from_batches(&mut self) {
         let start = self.model.start;
-        // Whose batches are all below the start may be forgotten.
+        // Producers whose batches are all below the log start offset may have been forgotten.
         let model = &self.model;
         let is_known = |id: &i64| model.last_of(*id).is_none_or(|last| last.base_offset >= start);
         self.producers.retain(is_known);
@@ -590,7 +589,7 @@ impl Run {
             let again = self.log.append(&last.bytes, stamp(), NOW_MS).unwrap();
             assert!(again.duplicate && again.base_offset == last.base_offset, "{again:?}, {last:?}");
         }
-        // What was deleted and comes back has no epoch.
+        // Deleted records that come back after a crash have no leader epoch.
         self.start_max = self.start_max.max(start);
         for batch in self.model.batches.iter().filter(|batch| batch.base_offset >= self.start_max) {
             let epoch = BatchView::parse(&batch.bytes).unwrap().leader_epoch();
@@ -598,7 +597,8 @@ impl Run {
         }
     }
 
-    /// Indexes and snapshots follow from the batches: losing them costs time only.
+    /// Removes or corrupts indexes and snapshots. They derive from the batches, so losing them costs only
+    /// time.
     fn spoil_what_can_be_made_anew(&mut self) {
         let is_derived =
             |path: &String| [".index", ".timeindex", ".snapshot"].iter().any(|end| path.ends_with(end));
@@ -646,18 +646,18 @@ impl Run {
         self.has_fault = true;
     }
 
-    /// The disk is well again. What a fault did to the log stays: a fence goes with the next opening.
+    /// Clears all disk faults. A fenced log stays fenced until it is reopened.
     fn heal(&mut self) {
         self.world.disk.heal();
         self.world.disk.set_capacity(ROOMY);
     }
 
-    /// A bit flips in what was flushed. It is reported, by whoever meets it, and nothing is cut.
+    /// Flips a bit in fsynced data. Recovery or a read must report it, and nothing may be truncated.
     fn damage_below_the_recovery_point(&mut self) {
         self.reopen(true);
         self.settle();
         if self.log.end_offset() <= self.cut_end {
-            // Nothing vouches for what lies there.
+            // After a truncation, the catalogue is not trusted for this range.
             return;
         }
         let known = self.log.checkpoint();
@@ -681,15 +681,15 @@ impl Run {
         let outcome = self.world.executor.block_on(self.opening(Some(known.clone())));
         let found = outcome.and_then(|log| {
             self.log = log;
-            assert_eq!(self.log.end_offset(), end, "cut below the recovery point");
+            assert_eq!(self.log.end_offset(), end, "the log was truncated below the recovery point");
             self.all_batches()
         });
         let start = self.model.start;
         match found {
             Err(Error::Corrupt { path: blamed, .. }) => assert_eq!(blamed, path),
             Err(error) => panic!("{error}"),
-            // It lies below the log's start, where nobody reads.
-            Ok(_) => assert!(segment.base_offset < start, "nobody noticed: {path} at {position}"),
+            // The corruption is below the log start offset, which is never read.
+            Ok(_) => assert!(segment.base_offset < start, "undetected corruption in {path} at byte {position}"),
         }
         self.crash(false);
         self.world.disk.flip_bit(&path, position, 3);
@@ -699,7 +699,7 @@ impl Run {
     }
 }
 
-/// What earlier runs left in their commit logs, which are of no more use then.
+/// Replays the commit logs of earlier runs and then removes them.
 async fn replay_left(disk: &dyn Disk, log: &Rc<Log>) -> Result<(), Error> {
     let mut names: Vec<String> = disk.list("").await.unwrap().into_iter().map(|entry| entry.name).collect();
     names.retain(|name| parse_file_name(name).is_some());
@@ -715,11 +715,11 @@ async fn replay_left(disk: &dyn Disk, log: &Rc<Log>) -> Result<(), Error> {
 }
 
 async fn sync(log: Rc<Log>) {
-    // A failure fences the log, and is met there.
+    // A failure fences the log, which the run checks separately.
     let _ = log.sync().await;
 }
 
-/// Kafka's checksum leaves out a batch's base offset and leader epoch.
+/// Whether a checksum covers `position`. Kafka's does not cover a batch's base offset and leader epoch.
 fn is_checked(content: &[u8], position: u64) -> bool {
     let mut begin = 0;
     for batch in protocol::records::batch::batches(content) {
@@ -729,5 +729,5 @@ fn is_checked(content: &[u8], position: u64) -> bool {
         }
         begin += len;
     }
-    panic!("the position is in a batch")
+    panic!("the position must be inside a batch")
 }

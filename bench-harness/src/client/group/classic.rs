@@ -1,4 +1,5 @@
-//! JoinGroup (11), SyncGroup (14), Heartbeat (12), LeaveGroup (13): eager rebalances, as Java's consumer with the range assignor.
+//! JoinGroup (11), SyncGroup (14), Heartbeat (12), LeaveGroup (13): eager rebalancing, like the Java consumer
+//! with the range assignor.
 
 use bytes::Bytes;
 use protocol::api_key::ApiKey;
@@ -19,7 +20,7 @@ use crate::client::admin::TopicSet;
 
 const PROTOCOL_TYPE: &str = "consumer";
 const ASSIGNOR: &str = "range";
-/// Of what members tell each other, in front of it.
+/// The consumer protocol version that prefixes subscriptions and assignments.
 const FORMAT: i16 = 1;
 
 #[derive(Debug, Default)]
@@ -31,7 +32,7 @@ pub(super) struct Classic {
 enum Step {
     #[default]
     Join,
-    /// The leader knows all members and shares out the partitions.
+    /// `members` is empty except on the group leader, which assigns the partitions.
     Sync {
         members: Vec<String>,
     },
@@ -41,7 +42,7 @@ enum Step {
 impl Classic {
     pub(super) fn ask(&mut self, terms: &Terms, standing: &mut Standing, now_ns: i64) -> Ask {
         let due_ns = standing.due_ns;
-        // Asked at once again only if the answer says so.
+        // Unless this is a heartbeat or the response sets a backoff, the next request is due immediately.
         standing.due_ns = now_ns;
         let (group_id, member_id) = (terms.group.clone(), standing.id.clone());
         if standing.wants_to_leave {
@@ -176,12 +177,12 @@ fn assignments(topics: &TopicSet, members: &[String]) -> Vec<SyncGroupRequestAss
 fn told<M: Message>(it: &M) -> Bytes {
     let mut w = Writer::new();
     w.i16(FORMAT);
-    it.encode(&mut w, FORMAT).expect("what every version has can be written in any");
+    it.encode(&mut w, FORMAT).expect("these fields exist in every version");
     w.into_bytes()
 }
 
 fn assigned(topics: &TopicSet, assignment: &[u8]) -> Result<Vec<u32>, DecodeError> {
-    // Kafka: a member that was given nothing is told nothing at all.
+    // Kafka: a member without an assignment receives empty bytes.
     if assignment.is_empty() {
         return Ok(Vec::new());
     }

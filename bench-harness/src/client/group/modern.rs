@@ -1,4 +1,5 @@
-//! ConsumerGroupHeartbeat (68), KIP-848: one question that joins, beats, acknowledges and leaves.
+//! ConsumerGroupHeartbeat (68), KIP-848: a single request that joins, heartbeats, acknowledges assignments
+//! and leaves.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
@@ -14,7 +15,7 @@ const LEAVES: i32 = -1;
 
 #[derive(Debug, Default)]
 pub(super) struct Modern {
-    /// The broker was told since of what it gave.
+    /// The latest assignment has been acknowledged to the broker.
     has_told: bool,
 }
 
@@ -57,7 +58,7 @@ impl Modern {
         }
         standing.epoch = answer.member_epoch;
         standing.heartbeat_ns = i64::from(answer.heartbeat_interval_ms.max(1)) * NS_PER_MS;
-        // What was due while the answer was waited for stays due.
+        // A heartbeat that became due while the request was in flight stays due.
         let due_ns = standing.due_ns.min(now_ns.saturating_add(standing.heartbeat_ns.min(standing.hurry_ns)));
         let Some(assignment) = answer.assignment else {
             standing.due_ns = due_ns;
@@ -65,7 +66,7 @@ impl Modern {
         };
         let slots = assigned(terms, &assignment);
         standing.settle(slots, now_ns);
-        // What is given up and what is taken are told at once, as clients do.
+        // Acknowledge revoked and new partitions immediately, as real clients do.
         (self.has_told, standing.due_ns) = (false, now_ns);
         Ok(Heard::Assigned)
     }

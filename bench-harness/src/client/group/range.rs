@@ -1,8 +1,8 @@
-//! Kafka's range assignor: of each topic, every member gets a row of neighbouring partitions.
+//! Kafka's range assignor: each member gets a contiguous range of each topic's partitions.
 
 use crate::client::admin::TopicSet;
 
-/// The slots of each of so many members, in the order of their ids. All are subscribed to all topics.
+/// Returns the slots of each member, in member ID order. All members subscribe to all topics.
 pub(super) fn assign(topics: &TopicSet, members: usize) -> Vec<Vec<u32>> {
     let mut assigned = vec![Vec::new(); members];
     let (each, more) = (topics.partitions as usize / members, topics.partitions as usize % members);

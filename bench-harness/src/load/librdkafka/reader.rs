@@ -1,4 +1,4 @@
-//! A thread that reads with one of librdkafka's consumers, which is given all partitions.
+//! A reader thread with one librdkafka consumer, which is assigned all partitions.
 
 use std::sync::Arc;
 use std::sync::mpsc;
@@ -84,14 +84,14 @@ impl Reader {
         for slot in 0..self.plan.topics.slots() {
             let (topic, partition) = (self.plan.topics.name(slot), self.plan.topics.partition(slot));
             let added = all.add_partition_offset(topic, partition, Offset::Beginning);
-            added.expect("a beginning is an offset that can be assigned");
+            added.expect("`Offset::Beginning` is a valid offset");
         }
         if let Err(error) = self.consumer.assign(&all) {
             self.signals.fail(|| error.to_string());
         }
     }
 
-    /// The next record, and all that are there already.
+    /// Waits up to `timeout` for a record, then processes all available records.
     fn take(&mut self, patience: Duration) {
         let mut next = self.consumer.poll(patience);
         while let Some(came) = next {

@@ -1,4 +1,4 @@
-//! A thread that hands records to librdkafka's producers.
+//! A sender thread that submits records to librdkafka producers.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -25,11 +25,11 @@ use crate::payload::Stamp;
 use crate::schedule::Schedule;
 use crate::workload::{Arrivals, KEY_BYTES};
 
-/// However quiet it is, so often the thread looks up.
+/// The longest time that the thread sleeps.
 const LOOK_UP_NS: i64 = NS_PER_MS;
-/// Waiting for less costs more than looking again.
+/// For shorter waits, spinning is cheaper than sleeping.
 const SPIN_NS: i64 = 30_000;
-/// Of a load without a schedule: so many records under way keep librdkafka busy.
+/// Without a schedule, this many records in flight keep librdkafka busy.
 const UNDER_WAY_MAX: u64 = 100_000;
 const UNDER_WAY_BYTES_MAX: usize = 256 << 20;
 
@@ -47,25 +47,25 @@ pub(in crate::load) struct Sender {
     now_ns: i64,
 }
 
-/// One producer.
+/// One librdkafka producer and its accounting.
 struct Hand {
-    /// Chooses partitions as our own client does.
+    /// Chooses partitions in the same way as the built-in client.
     picker: Producer,
     producer: ThreadedProducer<Courier>,
-    /// By slot.
+    /// Indexed by slot.
     next_sequences: Vec<u64>,
     acked: Vec<Numbers>,
     under_way: u64,
 }
 
-/// A record on its way.
+/// A record in flight.
 struct Parcel {
     slot: u32,
     sequence: u64,
     intended_ns: i64,
 }
 
-/// What became of one.
+/// The outcome of a record in flight.
 struct Settled {
     hand: usize,
     parcel: Parcel,
@@ -73,7 +73,7 @@ struct Settled {
     error: Option<KafkaError>,
 }
 
-/// Called on librdkafka's thread.
+/// Forwards delivery reports from librdkafka's thread to the sender thread.
 struct Courier {
     hand: usize,
     out: mpsc::Sender<Settled>,
@@ -87,7 +87,7 @@ impl ProducerContext for Courier {
     fn delivery(&self, result: &DeliveryResult<'_>, parcel: Box<Parcel>) {
         let error = result.as_ref().err().map(|(error, _)| error.clone());
         let settled = Settled { hand: self.hand, parcel: *parcel, at_ns: clock::now_ns(), error };
-        // The other end is gone only when the run is.
+        // The receiver is only dropped when the run is over.
         let _ = self.out.send(settled);
     }
 }
@@ -179,7 +179,7 @@ impl Sender {
         due_ns.min(self.signals.until_ns())
     }
 
-    /// Waits for so long, unless something is settled before.
+    /// Waits up to `ns` for a delivery report, then processes all available reports.
     fn rest(&mut self, ns: i64) {
         let mut settled = self.settled.try_recv().ok();
         if settled.is_none() && ns > SPIN_NS {
@@ -220,7 +220,7 @@ impl Sender {
         let until_ns = self.signals.until_ns();
         loop {
             let now_ns = clock::now_ns();
-            // Whatever is due, what was settled has to be counted.
+            // Return at least every millisecond to process delivery reports, however many records are due.
             if now_ns - self.now_ns > NS_PER_MS {
                 return;
             }
@@ -296,7 +296,7 @@ impl Sender {
             Some(error) => {
                 if error.rdkafka_error_code() == Some(RDKafkaErrorCode::MessageTimedOut) {
                     let (bootstrap, limit) = (&self.plan.bootstrap, self.plan.patience.as_secs());
-                    self.signals.fail(|| format!("no answer from {bootstrap} for {limit} s"));
+                    self.signals.fail(|| format!("no response from {bootstrap} for {limit} s"));
                 }
                 self.signals.refuse(|| error.to_string());
                 self.refused += 1;
@@ -318,7 +318,7 @@ impl Sender {
             measured: self.tally.measured,
             refused: self.refused,
             unsent: self.source.unsent,
-            // It sends again without a word.
+            // librdkafka does not report its retries.
             retried: 0,
             nice: 0,
             unanswered,

@@ -1,4 +1,5 @@
-//! From fetched bytes to accounts: what each record says, whether it is whole, and how long it may have waited for its reader.
+//! Verifies fetched records, enters them in the ledger, and estimates how long the reader itself delayed each
+//! one.
 
 use protocol::records::batch::{BatchView, batches};
 use protocol::records::compression::Decompressor;
@@ -8,25 +9,25 @@ use crate::accounts::{Delivery, Ledger};
 use crate::load::tally::Tally;
 use crate::payload::Stamp;
 
-/// In place of when an answer came, where it was not the reader who took its time.
+/// Replaces the previous response time when the gap before a fetch was not the reader's fault.
 pub(super) const NOBODY_WAITED: i64 = i64::MAX;
-/// What a batch may unpack to. Far more than this load packs.
+/// The limit on a decompressed batch, far above what the load generator produces.
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
 
-/// When an answer was taken in, and what went before.
+/// The timestamps of one fetch.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Taken {
-    /// The answer before it came; or [`NOBODY_WAITED`].
+    /// When the previous response arrived, or [`NO_READER_DELAY`].
     pub(super) answered_ns: i64,
     pub(super) asked_ns: i64,
-    /// At the earliest.
+    /// The earliest time at which this response can have arrived.
     pub(super) came_ns: i64,
     pub(super) now_ns: i64,
 }
 
 impl Taken {
-    /// How long a record that was due then may have waited for its reader: at the broker, until it was asked for, and in the
-    /// socket, until it was taken out.
+    /// An upper bound on how long the reader delayed a record scheduled at `intended_ns`: on the broker until
+    /// it was fetched, plus in the socket buffer until it was read.
     fn kept_ns(self, intended_ns: i64) -> i64 {
         let at_the_broker = self.asked_ns - self.answered_ns.max(intended_ns);
         let in_the_socket = self.now_ns - self.came_ns.max(intended_ns);
@@ -34,7 +35,7 @@ impl Taken {
     }
 }
 
-/// What a partition's records go through.
+/// Processes the fetched records of one partition.
 pub(super) struct Intake<'a> {
     pub(super) ledger: &'a mut Ledger,
     pub(super) tally: &'a mut Tally,
@@ -50,7 +51,7 @@ impl Intake<'_> {
                 Ok(batch) if batch.next_offset() <= *self.offset => {}
                 Ok(batch) => self.take_batch(&batch, decompressor),
                 Err(_) => {
-                    // Where the next one would begin is unknown: one offset on, and asked again.
+                    // The start of the next batch is unknown, so skip one offset and fetch again.
                     self.ledger.corrupted(self.slot, 1);
                     *self.offset += 1;
                     return;
@@ -77,7 +78,7 @@ impl Intake<'_> {
         let base = batch.base_offset();
         for record in records(plain, batch.count()) {
             match record {
-                // Brokers give whole batches, also from before what was asked for.
+                // A broker returns complete batches, which may start before the fetch offset.
                 Ok(record) if base + i64::from(record.offset_delta) < from => {}
                 Ok(record) => {
                     let stamp = record.value.and_then(Stamp::read);

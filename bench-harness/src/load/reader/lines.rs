@@ -1,5 +1,5 @@
-//! Fetches on the connections of a consumer, one to each broker: who reads what over which, what is asked for, what an answer
-//! brings, and what happens when a log ends before or begins behind the place that was asked for.
+//! A consumer's fetch connections, one per broker: maps partitions to connections, sends Fetch requests,
+//! handles responses and recovers from `OFFSET_OUT_OF_RANGE`.
 
 use std::mem;
 
@@ -25,23 +25,26 @@ pub(super) struct Line {
     node: i32,
     wire: Wire,
     session: Session,
-    /// All that its broker leads.
+    /// The slots that are fetched from this broker.
     slots: Vec<u32>,
-    /// Read further since the broker was told.
+    /// Slots whose fetch offset has advanced since the last request.
     changed: Vec<u32>,
-    /// The fetch that is under way, and since when.
+    /// The correlation ID and send time of the Fetch in flight.
     asked: Option<(i32, i64)>,
-    /// When the answer before it came. [`NOBODY_WAITED`] where it was not the reader who took its time.
+    /// When the previous response arrived, or [`NO_READER_DELAY`] if the gap since then is not the reader's
+    /// fault.
     answered_ns: i64,
-    /// After an error it pauses until then.
+    /// The end of the backoff after an error.
     resumes_ns: i64,
-    /// Read out of the log's range. Their bounds are asked for, and nothing is read meanwhile.
+    /// Slots that got `OFFSET_OUT_OF_RANGE`. Fetching pauses while their earliest and latest offsets are
+    /// looked up.
     strayed: Vec<u32>,
     correlation_id: i32,
 }
 
 impl Reader {
-    /// Goes on within the log, or asks again in a moment. What lay before or behind is gone, and the accounts will say so.
+    /// Clamps out-of-range offsets to the log's bounds, or backs off if the lookup failed. The accounting
+    /// later reports the skipped records.
     pub(super) fn come_back(&mut self, ticket: u64, bounds: Option<(Vec<i64>, Vec<i64>)>) {
         let (at, line) = place(ticket);
         let Consumer { ledger, offsets, lines, .. } = &mut self.consumers[at];
@@ -58,12 +61,12 @@ impl Reader {
         }
     }
 
-    /// Partitions have other leaders.
+    /// Reassigns all consumers' partitions to connections after a leader change.
     pub(super) fn follow_leaders(&mut self) {
         (0..self.consumers.len()).for_each(|at| self.share_out(at));
     }
 
-    /// Which connection of a consumer reads which slots.
+    /// Assigns each of a consumer's slots to the connection to its leader.
     pub(super) fn share_out(&mut self, at: usize) {
         let Consumer { membership, lines, .. } = &mut self.consumers[at];
         for line in &mut *lines {
@@ -92,7 +95,7 @@ impl Reader {
         }
     }
 
-    /// Opens a connection of a consumer that has something to read over it.
+    /// Starts opening a connection, if it has slots to fetch.
     pub(super) fn dial(&mut self, ticket: u64) {
         let (at, line) = place(ticket);
         let it = &mut self.consumers[at].lines[line];
@@ -125,7 +128,7 @@ impl Reader {
         }
     }
 
-    /// Asks for more, unless that was done.
+    /// Sends a Fetch, unless one is in flight or the connection is backing off.
     fn fetch(&mut self, at: usize, line: usize) {
         let Consumer { offsets, lines, is_done, .. } = &mut self.consumers[at];
         let it = &mut lines[line];
@@ -179,35 +182,35 @@ impl Reader {
         loop {
             match self.absorb_next(at, line) {
                 Ok(false) => return,
-                // The next question at once, before anything else is read.
+                // Send the next Fetch immediately, before reading anything else.
                 Ok(true) => self.fetch(at, line),
                 Err(why) => {
-                    self.signals.refuse(|| format!("no proper answer to Fetch: {why}"));
+                    self.signals.refuse(|| format!("malformed Fetch response: {why}"));
                     return self.lose(at, line);
                 }
             }
         }
     }
 
-    /// Takes in the next answer, if all of it is there.
+    /// Handles the next complete response. Returns whether there was one.
     fn absorb_next(&mut self, at: usize, line: usize) -> Result<bool, String> {
         let Consumer { ledger, membership, offsets, behind, lines, .. } = &mut self.consumers[at];
         let it = &mut lines[line];
         let version = it.wire.version;
         let Some(link) = it.wire.link() else { return Ok(false) };
         let Some(frame) = link.next_frame().map_err(|error| error.to_string())? else { return Ok(false) };
-        // When it was there, not when it was unpacked.
+        // Take the timestamp before parsing and decompressing.
         let now_ns = clock::now_ns();
         let mut r = WireReader::new(link.bytes(frame));
         let correlation_id = fetch::correlation(&mut r, version).map_err(|error| error.to_string())?;
         let Some((_, asked_ns)) = it.asked.take_if(|(asked, _)| *asked == correlation_id) else {
-            return Err(format!("it answers request {correlation_id}, which was not asked"));
+            return Err(format!("unexpected correlation ID {correlation_id}"));
         };
         let taken = Taken { answered_ns: it.answered_ns, asked_ns, came_ns: self.came_ns, now_ns };
         it.answered_ns = self.came_ns;
         let answer = FetchResponseView::parse(r.rest(), version).map_err(|error| error.to_string())?;
         if answer.error_code.is_err() {
-            // The session is gone, or the broker is not itself: from the beginning.
+            // After a top-level error, such as an evicted session, start a new fetch session.
             it.session = Session::NEW;
             it.resumes_ns = self.now_ns + PAUSE_NS / 10;
             it.answered_ns = NOBODY_WAITED;
@@ -223,7 +226,7 @@ impl Reader {
             for partition in topic.partitions {
                 let Some(slot) = self.plan.topics.slot(place, partition.index) else { continue };
                 let slot = slot as u32;
-                // It may be another's since it was asked for.
+                // The slot may have been reassigned since the request was sent.
                 if it.slots.binary_search(&slot).is_err() {
                     continue;
                 }
@@ -249,7 +252,7 @@ impl Reader {
         if is_led_elsewhere || !it.strayed.is_empty() {
             it.resumes_ns = self.now_ns + PAUSE_NS;
             it.answered_ns = NOBODY_WAITED;
-            // What failed is asked for again only by name.
+            // An incremental fetch would omit the failed partitions, so send a full fetch.
             it.session = Session::NEW;
         }
         if is_led_elsewhere {
@@ -287,7 +290,7 @@ impl Line {
         }
     }
 
-    /// Or it is not needed.
+    /// Whether the connection is up or not needed.
     pub(super) fn is_connected(&self) -> bool {
         self.wire.is_up() || self.slots.is_empty()
     }

@@ -1,5 +1,5 @@
-//! A consumer's place in a group: which partitions it reads, from where on, and what it commits. As Java's consumer does it, what
-//! is given up is committed first, and so is everything else every few seconds.
+//! A consumer's group membership: its assignment, starting offsets and commits. Like the Java consumer, it
+//! commits revoked partitions first, and all others periodically.
 
 use std::io;
 use std::sync::Arc;
@@ -18,18 +18,18 @@ use crate::load::contact::PAUSE_NS;
 use crate::load::group::Group;
 use crate::load::wire::token;
 
-/// Until the load begins, so that nobody waits for those who join later.
+/// The heartbeat interval until the load starts, so that groups form quickly.
 const HURRY_NS: i64 = 100 * NS_PER_MS;
-/// A group that takes longer to form is given up.
+/// The timeout for a group to form.
 const FORM_PATIENCE_NS: i64 = 120 * NS_PER_S;
 
 pub(super) struct Membership {
     pub(super) group: Arc<Group>,
     member: Member,
     tie: Tie,
-    /// Given to it, with or without a known place to read from.
+    /// The assigned slots, including those whose committed offset is still unknown.
     given: Vec<u32>,
-    /// Read by it. Rising.
+    /// The slots being consumed, in ascending order.
     slots: Vec<u32>,
     commits_at_ns: i64,
     redials_at_ns: i64,
@@ -68,10 +68,11 @@ impl Membership {
         matches!(self.tie, Tie::Up(_))
     }
 
-    /// It has its share, knows where to read, and so do the others.
+    /// Whether this member has its share of partitions and their offsets, and the group consumes every
+    /// partition.
     pub(super) fn is_ready(&self) -> bool {
         let fair = match self.group.terms.protocol {
-            // What is fair with several topics the range assignor has its own view of.
+            // With several topics the range assignor is not balanced, so no minimum applies.
             Protocol::Classic => 0,
             Protocol::Consumer => self.group.terms.topics.slots() as usize / self.group.size,
         };
@@ -103,7 +104,7 @@ impl Membership {
 }
 
 impl Reader {
-    /// Does what members of groups have to do now.
+    /// Sends the heartbeats, commits and connection attempts that are due.
     pub(super) fn look_after_members(&mut self) {
         let has_begun = self.signals.times().is_some();
         for at in 0..self.consumers.len() {
@@ -142,7 +143,7 @@ impl Reader {
         are_ready
     }
 
-    /// Asks what the member wants to ask, and commits if it is time.
+    /// Sends an offset commit and the member's next request, if they are due.
     fn speak(&mut self, at: usize) {
         let consumer = &mut self.consumers[at];
         let Some(it) = &mut consumer.membership else { return };
@@ -208,18 +209,18 @@ impl Reader {
         }
     }
 
-    /// Takes in the next answer of the coordinator, if all of it is there.
+    /// Handles the coordinator's next complete response. Returns whether there was one.
     fn absorb_answer(&mut self, at: usize) -> Result<bool, String> {
         let Some(it) = &mut self.consumers[at].membership else { return Ok(false) };
         let Tie::Up(dialogue) = &mut it.tie else { return Ok(false) };
         let answered = dialogue.answer().map_err(|error| error.to_string())?;
         let Some((Question { api, version, .. }, answer)) = answered else { return Ok(false) };
-        let odd = |error: &dyn std::fmt::Display| format!("no proper answer to {api}: {error}");
+        let odd = |error: &dyn std::fmt::Display| format!("malformed {api} response: {error}");
         match api {
             ApiKey::OffsetCommit => {
                 let code = group::committed(version, answer).map_err(|error| odd(&error))?;
                 if code.is_err() {
-                    self.signals.refuse(|| format!("a commit was refused: {code}"));
+                    self.signals.refuse(|| format!("OffsetCommit failed: {code}"));
                 }
             }
             ApiKey::OffsetFetch => {
@@ -229,9 +230,9 @@ impl Reader {
             _ => {
                 let heard = it.member.hear(api, version, answer, self.now_ns);
                 match heard.map_err(|error| odd(&error))? {
-                    Heard::Refused(code) => self.signals.fail(|| format!("{api} was refused: {code}")),
+                    Heard::Refused(code) => self.signals.fail(|| format!("{api} failed: {code}")),
                     Heard::Fine | Heard::Left => {}
-                    // Another broker may know the group now.
+                    // The coordinator may have moved to another broker.
                     Heard::Again(code @ ErrorCode::NOT_COORDINATOR) => return Err(odd(&code)),
                     Heard::Again(_) | Heard::Assigned => self.follow_assignment(at),
                 }
@@ -241,7 +242,7 @@ impl Reader {
         Ok(true)
     }
 
-    /// Commits and gives up what is another's now, and asks where to begin with what is new.
+    /// Commits and drops revoked partitions, and fetches the committed offsets of new ones.
     fn follow_assignment(&mut self, at: usize) {
         let consumer = &mut self.consumers[at];
         let Some(it) = &mut consumer.membership else { return };
@@ -264,13 +265,13 @@ impl Reader {
         self.share_out(at);
     }
 
-    /// Goes on where the group was, or at the beginning.
+    /// Starts consuming slots at their committed offsets, or at offset 0.
     fn begin_at(&mut self, at: usize, found: &[(u32, i64)]) {
         let consumer = &mut self.consumers[at];
         let Some(it) = &mut consumer.membership else { return };
         let mut slots = it.slots.clone();
         for (slot, offset) in found {
-            // It may have been given away again since it was asked for.
+            // The slot may have been revoked since the OffsetFetch was sent.
             if it.given.binary_search(slot).is_ok() && !slots.contains(slot) {
                 consumer.offsets[*slot as usize] = (*offset).max(0);
                 slots.push(*slot);
@@ -281,7 +282,7 @@ impl Reader {
         self.share_out(at);
     }
 
-    /// Leaves groups, as a consumer does that is closed. Nobody waits for the answers.
+    /// Commits and leaves the groups, like a closing consumer, without waiting for the responses.
     pub(super) fn leave_groups(&mut self) {
         for at in 0..self.consumers.len() {
             let consumer = &mut self.consumers[at];

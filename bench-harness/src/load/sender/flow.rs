@@ -1,4 +1,5 @@
-//! From instants to batches: which records are due, who sends them, and when a batch is to go.
+//! Puts records into batches: decides which records are due, which producer sends them, and when a batch is
+//! ready.
 
 use std::collections::VecDeque;
 
@@ -8,15 +9,15 @@ use crate::clock;
 use crate::payload::Stamp;
 use crate::workload::Arrivals;
 
-/// The clock is read once for so many records that are handed over.
+/// The maximum number of records submitted per clock read.
 const RECORDS_A_LOOK: u32 = 8;
-/// Of records that are larger, fewer.
+/// The maximum bytes submitted per clock read, which limits large records.
 const BYTES_A_LOOK: usize = 16 << 10;
-/// With keys a request holds a little for each of many partitions; so much of it together is enough.
+/// With keys, records spread over many partitions; one fill creates at most this many batches' worth.
 const KEYED_BATCHES: usize = 4;
 
 impl Sender {
-    /// Hands over what is due.
+    /// Submits the records that are due.
     pub(super) fn admit(&mut self) {
         self.wall_ms = clock::wall_ms();
         match self.plan.workload.produce.arrivals {
@@ -53,7 +54,7 @@ impl Sender {
             if left == 0 {
                 left = per_look;
                 now_ns = clock::now_ns();
-                // Whatever is due, what is sent must go out and what comes in be read.
+                // Return at least every millisecond to do I/O, however many records are due.
                 if now_ns - self.now_ns > super::NS_PER_MS {
                     return;
                 }
@@ -79,7 +80,7 @@ impl Sender {
         self.hand_over(at, intended_ns);
     }
 
-    /// One record of each producer that has none under way.
+    /// Closed loop: submits one record for each producer that has none in flight.
     fn admit_closed(&mut self) {
         if !self.is_sending_time() || self.outstanding == self.producers.len() as u64 {
             return;
@@ -94,7 +95,7 @@ impl Sender {
         }
     }
 
-    /// The record before it was settled.
+    /// Closed loop: submits a producer's next record after the previous one completed.
     pub(super) fn next_of_closed(&mut self, at: usize) {
         if self.plan.workload.produce.arrivals == Arrivals::Closed
             && self.phase == super::Phase::Running
@@ -111,7 +112,7 @@ impl Sender {
         self.put(at, slot, key.as_ref().map(|key| &key[..]), intended_ns);
     }
 
-    /// Adds a record to what a producer has for a slot.
+    /// Appends a record to a producer's open batch for `slot`.
     fn put(&mut self, at: usize, slot: u32, key: Option<&[u8]>, intended_ns: i64) {
         let producer = &mut self.producers[at];
         if producer.is_broken {
@@ -163,11 +164,11 @@ impl Sender {
         None
     }
 
-    /// As much as all producers can get rid of now, `quota` at most. Returns how many records that was.
+    /// Submits as many records as the producers can send now, up to `quota`. Returns their number.
     pub(super) fn fill(&mut self, quota: u64) -> u64 {
         let mut left = quota;
         for at in 0..self.producers.len() {
-            // A batch for each place that is free on the producer's lines.
+            // Try one batch for each free in-flight position on the producer's connections.
             let tries = self.plan.topics.slots().min(64) * self.plan.workload.produce.in_flight.min(64);
             for _ in 0..tries {
                 if left == 0 || !self.has_memory() || !self.has_free_line(at) {
@@ -192,7 +193,8 @@ impl Sender {
             && producer.lines.iter().any(|line| line.takes_more(in_flight))
     }
 
-    /// One batch for one partition, then it is another's turn: full batches, however many partitions there are.
+    /// Fills one batch for the next partition in round-robin order, so that batches are full at any partition
+    /// count.
     fn fill_one(&mut self, at: usize, quota: u64) -> u64 {
         let slot = self.producers[at].turn;
         self.producers[at].advance(&self.plan.topics);
@@ -230,7 +232,7 @@ impl Sender {
         count
     }
 
-    /// Closes what there is, however little.
+    /// Seals the slot's open batch, even if it is not full.
     fn seal_open(&mut self, at: usize, slot: u32) {
         let producer = &mut self.producers[at];
         let identity = producer.identity;
@@ -242,7 +244,7 @@ impl Sender {
         }
     }
 
-    /// Wakes batches that lingered long enough, queues that paused and lines to be opened.
+    /// Fires the expired timers: linger deadlines, backoffs and reconnects.
     pub(super) fn wake_those_due(&mut self) {
         let now_ns = self.now_ns;
         while let Some((at, slot)) = take_due(&mut self.lingering, now_ns) {

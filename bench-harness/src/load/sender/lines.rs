@@ -1,4 +1,4 @@
-//! From batches to requests, and from answers to acknowledgements; what happens when a broker or a connection fails.
+//! Sends batches as Produce requests and handles responses, retries and connection failures.
 
 use std::mem;
 
@@ -16,21 +16,21 @@ use crate::clock::NS_PER_S;
 use crate::load::contact::{PAUSE_NS, Tidings};
 use crate::load::wire::{place, token};
 
-/// A request that was answered, and what was said about each of its parcels.
+/// A completed request, and the error code for each of its batches.
 type Settled = (Request, Vec<Option<ErrorCode>>);
 
-/// Of one request, its first batch aside.
+/// The size limit of a request. Its first batch may exceed it.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 const REQUEST_PARCELS_MAX: usize = 500;
 const REQUEST_TIMEOUT_MS: i32 = 30_000;
 
 impl Sender {
-    /// Which of a producer's lines leads to a slot.
+    /// Returns the index of the producer's connection to the slot's leader.
     pub(super) fn line_of(&self, at: usize, slot: u32) -> Option<usize> {
         self.producers[at].line_to(self.contact.leaders[slot as usize]?)
     }
 
-    /// Enlists a queue that has something to send.
+    /// Adds the slot to its connection's ready list if its queue has something to send.
     pub(super) fn make_ready(&mut self, at: usize, slot: u32) {
         let Some(line) = self.line_of(at, slot) else { return };
         let now_ns = self.now_ns;
@@ -58,12 +58,12 @@ impl Sender {
             self.producers[at].lines[line].is_dirty = false;
             self.send(at, line);
         }
-        // Its memory is kept; what was found dirty meanwhile is not lost.
+        // Reuse the vector's memory, and keep the connections that became dirty meanwhile.
         dirty.append(&mut self.dirty);
         self.dirty = dirty;
     }
 
-    /// Sends as many requests as a line takes.
+    /// Sends requests until the connection's in-flight limit is reached or nothing is ready.
     fn send(&mut self, at: usize, line: usize) {
         let in_flight = self.plan.workload.produce.in_flight as usize;
         let acks = self.plan.workload.produce.acks;
@@ -76,7 +76,7 @@ impl Sender {
             it.correlation_id = it.correlation_id.wrapping_add(1);
             let form = Form { version: it.wire.version, acks, timeout_ms: REQUEST_TIMEOUT_MS };
             let correlation_id = it.correlation_id;
-            let link = it.wire.link().expect("only a line that is up takes more");
+            let link = it.wire.link().expect("a connection that accepts requests is up");
             let sent =
                 produce::send(link, &mut self.scratch, form, correlation_id, &self.plan.topics, &parcels);
             let request = Request { correlation_id, sent_ns: self.now_ns, parcels };
@@ -84,7 +84,7 @@ impl Sender {
             if sent.is_err() || is_answered {
                 it.waiting.push_back(request);
             } else {
-                // Nobody will say more than that it left.
+                // With acks=0 there is no response, so a sent batch counts as acknowledged.
                 request.parcels.into_iter().for_each(|parcel| self.acknowledge(at, parcel));
             }
             match sent {
@@ -94,7 +94,7 @@ impl Sender {
         }
     }
 
-    /// What goes into the next request: a batch of each queue that is ready, as far as there is room.
+    /// Collects the batches of the next request: one per ready queue, up to the request limits.
     fn collect(&mut self, at: usize, line: usize) -> Vec<Parcel> {
         let (now_ns, linger_ns, is_ending) = (self.now_ns, self.plan.linger_ns, self.phase == Phase::Ending);
         let producer = &mut self.producers[at];
@@ -103,7 +103,7 @@ impl Sender {
         let mut bytes = 0;
         for _ in 0..ready.len().min(REQUEST_PARCELS_MAX) {
             let Some(slot) = ready.pop_front() else { break };
-            let queue = producer.queues[slot as usize].as_mut().expect("what is ready was used");
+            let queue = producer.queues[slot as usize].as_mut().expect("a ready slot has a queue");
             let is_due = |open: &mut Batch| is_ending || now_ns >= open.opened_ns + linger_ns;
             let paused = queue.resumes_ns > now_ns;
             let batch = if paused {
@@ -160,7 +160,7 @@ impl Sender {
                 Ok(Some((request, verdicts))) => self.settle(at, request, &verdicts),
                 Ok(None) => break,
                 Err(why) => {
-                    self.signals.refuse(|| format!("no proper answer to Produce: {why}"));
+                    self.signals.refuse(|| format!("malformed Produce response: {why}"));
                     return self.lose(at, line);
                 }
             }
@@ -168,7 +168,7 @@ impl Sender {
         self.make_dirty(at, line);
     }
 
-    /// The request that was answered, and the answer for each of its parcels.
+    /// Decodes the next complete response. Returns its request and the error code for each batch.
     fn next_answer(&mut self, at: usize, line: usize) -> Result<Option<Settled>, String> {
         let Line { wire, waiting, .. } = &mut self.producers[at].lines[line];
         let version = wire.version;
@@ -177,9 +177,9 @@ impl Sender {
         let mut r = Reader::new(link.bytes(frame));
         let correlation_id = produce::correlation(&mut r, version).map_err(|error| error.to_string())?;
         if waiting.front().is_none_or(|request| request.correlation_id != correlation_id) {
-            return Err(format!("it answers request {correlation_id}, which is not the next"));
+            return Err(format!("unexpected correlation ID {correlation_id}"));
         }
-        let parcels = &waiting.front().expect("looked at a moment ago").parcels;
+        let parcels = &waiting.front().expect("checked above").parcels;
         let mut verdicts = vec![None; parcels.len()];
         let mut next = 0;
         let topics = &self.plan.topics;
@@ -188,7 +188,7 @@ impl Sender {
                 topics.partition(parcel.slot) == answer.partition
                     && topics.name(parcel.slot).as_bytes() == answer.topic
             };
-            // Brokers answer in the order of the request, mostly.
+            // Brokers usually list partitions in request order.
             if !parcels.get(next).is_some_and(is_it) {
                 next = parcels.iter().position(is_it).unwrap_or(next);
             }
@@ -198,7 +198,7 @@ impl Sender {
             }
         })
         .map_err(|error| error.to_string())?;
-        let request = waiting.pop_front().expect("looked at a moment ago");
+        let request = waiting.pop_front().expect("checked above");
         Ok(Some((request, verdicts)))
     }
 
@@ -207,7 +207,7 @@ impl Sender {
             match verdict {
                 Some(ErrorCode::NONE | ErrorCode::DUPLICATE_SEQUENCE_NUMBER) => self.acknowledge(at, parcel),
                 Some(error) if self.may_retry(at, &parcel, *error) => self.retry(at, parcel, true),
-                // It was not answered for: nobody knows.
+                // The response omits this partition, so its outcome is unknown.
                 None => self.retry(at, parcel, true),
                 Some(error) => self.refuse(at, parcel, *error),
             }
@@ -215,7 +215,7 @@ impl Sender {
     }
 
     fn may_retry(&self, at: usize, parcel: &Parcel, error: ErrorCode) -> bool {
-        // Kafka: after a refused batch those behind it are out of order, until it was sent again.
+        // Kafka: after a batch is rejected, later batches are out of sequence until it has been resent.
         let is_behind_another = || {
             let queue = self.producers[at].queues[parcel.slot as usize].as_ref();
             let first = queue.and_then(|queue| queue.sealed.front());
@@ -235,7 +235,7 @@ impl Sender {
     fn refuse(&mut self, at: usize, parcel: Parcel, error: ErrorCode) {
         let Parcel { slot, batch } = parcel;
         let (topic, partition) = (self.plan.topics.name(slot), self.plan.topics.partition(slot));
-        self.signals.refuse(|| format!("{topic} [{partition}] refused records: {error}"));
+        self.signals.refuse(|| format!("{topic} [{partition}] rejected records: {error}"));
         self.refused += batch.count() as u64;
         self.dismiss(at, batch);
         if self.plan.workload.produce.idempotent && !self.producers[at].is_broken {
@@ -244,7 +244,7 @@ impl Sender {
         }
     }
 
-    /// All that a broken producer still has.
+    /// Fails all queued batches of a broken producer.
     fn drop_all(&mut self, at: usize) {
         for slot in 0..self.producers[at].queues.len() {
             let Some(queue) = &mut self.producers[at].queues[slot] else { continue };
@@ -256,7 +256,7 @@ impl Sender {
         }
     }
 
-    /// A batch that is settled.
+    /// Releases a batch that was acknowledged or has failed.
     fn dismiss(&mut self, at: usize, batch: Batch) {
         let bytes = batch.count() * self.plan.record_bytes();
         self.pool.used_bytes = self.pool.used_bytes.saturating_sub(bytes);
@@ -282,7 +282,7 @@ impl Sender {
         }
     }
 
-    /// A connection is gone, and with it all that was not answered.
+    /// Handles a lost connection: requeues its batches in flight and schedules a reconnect.
     pub(super) fn lose(&mut self, at: usize, line: usize) {
         let it = &mut self.producers[at].lines[line];
         it.wire.hang_up();
@@ -309,12 +309,12 @@ impl Sender {
         match tidings {
             Tidings::Moved => self.follow_leaders(),
             Tidings::Dialed { ticket, call } => self.connect(ticket, call),
-            // Only readers ask for them.
+            // Only readers request offset bounds.
             Tidings::Bounds { .. } => {}
         }
     }
 
-    /// Partitions have other leaders.
+    /// Updates every producer's connections after a leader change.
     fn follow_leaders(&mut self) {
         let mut nodes: Vec<i32> = self.contact.leaders.iter().copied().flatten().collect();
         nodes.sort_unstable();
@@ -361,7 +361,7 @@ impl Sender {
         }
     }
 
-    /// Hangs up where a request is not answered.
+    /// Closes connections whose oldest request has timed out.
     pub(super) fn look_for_silent(&mut self) {
         let oldest_ns = self.now_ns - i64::from(REQUEST_TIMEOUT_MS) / 1_000 * NS_PER_S;
         for at in 0..self.producers.len() {

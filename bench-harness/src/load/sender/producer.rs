@@ -1,4 +1,4 @@
-//! One producer: its numbers, its batches by partition, its connection to each broker.
+//! The state of one producer: sequence numbers, batches per partition, and one connection per broker.
 
 use std::collections::VecDeque;
 
@@ -14,23 +14,24 @@ use crate::workload::KEY_BYTES;
 
 #[derive(Debug)]
 pub(crate) struct Producer {
-    /// Over all threads.
+    /// Unique across all threads.
     pub(crate) id: u32,
     pub(super) identity: Identity,
-    /// An idempotent producer that lost a record cannot go on: every number after it would be out of order.
+    /// An idempotent producer cannot continue after a failed record, because all later sequence numbers would
+    /// be out of order.
     pub(super) is_broken: bool,
-    /// By slot; made when first used.
+    /// Indexed by slot; created on first use.
     pub(super) queues: Vec<Option<Box<Queue>>>,
-    /// One to each broker that leads something.
+    /// One per broker that leads a partition.
     pub(super) lines: Vec<Line>,
-    /// Whose turn it is among partitions, or among topics if keys choose the partition.
+    /// The round-robin position among slots, or among topics if the key selects the partition.
     pub(super) turn: u32,
 }
 
 impl Producer {
     pub(crate) fn new(id: u32, identity: Identity, slots: u32) -> Self {
         let queues = (0..slots).map(|_| None).collect();
-        // Producers begin at different partitions, lest all of them load the same one at once.
+        // Producers start at different partitions, so that they do not all hit the same one at once.
         Self { id, identity, is_broken: false, queues, lines: Vec::new(), turn: id % slots }
     }
 
@@ -61,20 +62,20 @@ impl Producer {
     }
 }
 
-/// What one producer has for one partition.
+/// One producer's batches and sequence numbers for one partition.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     pub(super) open: Option<Batch>,
-    /// Full, or to be sent again; by number.
+    /// Batches that are full or await a retry, in sequence order.
     pub(super) sealed: VecDeque<Batch>,
-    /// In payloads.
+    /// The next sequence number for record payloads.
     pub(super) next_sequence: u64,
-    /// In batches, for the broker.
+    /// The next base sequence for batch headers.
     pub(super) next_base: i32,
     pub(super) acked: Numbers,
-    /// It stands in a line's list of those with something to send.
+    /// Whether the slot is in its connection's `ready` list.
     pub(super) is_ready: bool,
-    /// After a refusal it pauses until then.
+    /// The end of the backoff after an error.
     pub(super) resumes_ns: i64,
 }
 
@@ -83,7 +84,7 @@ impl Queue {
         self.open.is_none() && self.sealed.is_empty()
     }
 
-    /// The identity of the next batch, of so many records.
+    /// Reserves `count` sequence numbers and returns the identity for the next batch.
     pub(super) fn claim(&mut self, identity: Identity, count: usize) -> Identity {
         if identity == Identity::NONE {
             return identity;
@@ -93,7 +94,7 @@ impl Queue {
         Identity { base_sequence, ..identity }
     }
 
-    /// Puts a batch back to where its numbers belong.
+    /// Requeues a batch in sequence order.
     pub(super) fn put_back(&mut self, batch: Batch) {
         let at = self.sealed.partition_point(|other| other.first_sequence < batch.first_sequence);
         self.sealed.insert(at, batch);
@@ -104,13 +105,13 @@ impl Queue {
 pub(super) struct Line {
     pub(super) node: i32,
     pub(super) wire: Wire,
-    /// Its broker leads something.
+    /// Whether the broker leads any partition.
     pub(super) is_needed: bool,
-    /// Sent and not answered, in order.
+    /// Requests in flight, oldest first.
     pub(super) waiting: VecDeque<Request>,
     /// Slots with something to send.
     pub(super) ready: VecDeque<u32>,
-    /// It stands in the thread's list of lines to look at.
+    /// Whether the connection is in the sender's `dirty` list.
     pub(super) is_dirty: bool,
     pub(super) correlation_id: i32,
 }

@@ -1,4 +1,4 @@
-//! Direct writes and fsyncs through one io_uring, to files that vanish with the process.
+//! Direct writes and fsyncs through one io_uring, to unlinked temporary files.
 #![allow(unsafe_code, reason = "the kernel reads from buffers that outlive the call; see the proof there")]
 
 use std::fs::{self, File, OpenOptions};
@@ -68,7 +68,7 @@ impl Device {
         Ok(syncfs(File::open(directory)?)?)
     }
 
-    /// Adds a file that was written before, as a reused commit log was: its fsync writes no metadata.
+    /// Adds a prewritten file, like a reused commit log, so that its fsyncs write no metadata.
     pub(super) fn create_written_file(&mut self, directory: &Path, bytes: u64) -> io::Result<()> {
         let file = create(directory, bytes)?;
         for offset in (0..bytes).step_by(WRITE_BYTES_MAX as usize) {
@@ -79,7 +79,7 @@ impl Device {
         Ok(())
     }
 
-    /// Of completed operations.
+    /// The counts of completed operations.
     pub(super) fn counts(&self) -> Counts {
         self.counts
     }
@@ -88,7 +88,7 @@ impl Device {
         self.slots.iter().all(|slot| slot.in_flight.is_none())
     }
 
-    /// The operation starts with the next `wait`.
+    /// Queues an operation, which starts with the next `wait`.
     pub(super) fn submit(&mut self, operation: &Operation) -> io::Result<()> {
         let (Operation::Write { slot: index, file, .. } | Operation::Fsync { slot: index, file }) = operation;
         let (slot, fd) = (&mut self.slots[*index], types::Fd(self.files[*file].as_raw_fd()));
@@ -126,7 +126,7 @@ impl Device {
         for completion in self.ring.completion() {
             let index = completion.user_data() as usize;
             let InFlight { bytes, fsyncs, .. } =
-                self.slots[index].in_flight.take().expect("it was submitted");
+                self.slots[index].in_flight.take().expect("a completed slot has an operation in flight");
             let result = completion.result();
             let written = u64::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result))?;
             if written != bytes {
@@ -149,7 +149,8 @@ fn create(directory: &Path, bytes: u64) -> io::Result<File> {
     let path = directory.join(format!("millstream-bench-{}.probe", random::new_id()));
     let mut options = OpenOptions::new();
     let opened = options.read(true).write(true).create_new(true).custom_flags(libc::O_DIRECT).open(&path);
-    // Also after a failure: a file system that refuses direct I/O has created the file by then.
+    // Remove the file even if opening failed, because a file system that rejects direct I/O has already
+    // created it.
     let removed = fs::remove_file(&path);
     let file = opened
         .map_err(|error| io::Error::other(format!("failed to create a file for direct I/O: {error}")))?;

@@ -1,8 +1,8 @@
 //! Schedules paced appends as the cheapest durable design does; it does no I/O and reads no clock.
 //!
-//! One write with fsync to a commit log takes all records that are due. Partition files get them later, in
+//! One write with fsync to a commit log covers all records that are due. Partition files get them later, in
 //! large writes, and are fsynced whenever half of the commit log has been filled. Commits never wait for that
-//! background work, as if the commit log were large enough for any backlog: this is a lower bound.
+//! background work, as if the commit log were large enough for any backlog, so the latency is a lower bound.
 
 use std::collections::VecDeque;
 
@@ -20,32 +20,32 @@ pub(super) const BACKGROUND_SLOTS: usize = 2;
 pub(super) const CHUNK_BYTES: u64 = 256 << 10;
 const HALF_BYTES: u64 = COMMIT_LOG_BYTES / 2;
 
-/// Partitions are the files from 0 on; the commit log is the file after them.
+/// The group commit scheduler. Partition n is file n; the commit log is the file after the last partition.
 pub(super) struct GroupCommit {
     record_bytes: u64,
     rate: f64,
     total: u64,
     appended: u64,
-    /// The end of the records of the commit in flight.
+    /// One past the last record of the commit in flight.
     committing: Option<u64>,
     commit_offset: u64,
     partitions: Vec<Partition>,
     /// Partitions with background work, none of them in flight.
     queue: VecDeque<usize>,
     background: [Option<usize>; BACKGROUND_SLOTS],
-    /// One for each durable record.
+    /// One sample per durable record.
     latencies: Histogram<u64>,
 }
 
-/// Counted in records.
+/// A partition's progress, in records.
 #[derive(Clone, Default)]
 struct Partition {
     appended: u64,
     written: u64,
     fsynced: u64,
-    /// So many must be fsynced to reclaim commit log space.
+    /// The number of records that must be fsynced to reclaim commit log space.
     checkpoint: u64,
-    /// Queued or in flight.
+    /// Whether the partition is queued or has an operation in flight.
     is_scheduled: bool,
 }
 

@@ -26,28 +26,28 @@ pub(super) enum Operation {
     },
 }
 
-/// A range of a stream of records. Each record begins with its number in the whole load, little-endian.
+/// A range of a stream of records. Each record starts with its number in the overall load, little-endian.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Records {
     pub(super) record_bytes: u64,
-    /// The number of the stream's first record, and the distance between the numbers of two neighbours.
+    /// The number of the stream's first record, and the increment from one record to the next.
     pub(super) first_number: u64,
     pub(super) step: u64,
     pub(super) range: Range<u64>,
 }
 
-/// What a measurement completed.
+/// The work completed by a measurement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Counts {
     pub(super) records: u64,
     pub(super) writes: u64,
     pub(super) written_bytes: u64,
-    /// Writes that fsync included.
+    /// Includes writes with `RWF_DSYNC`.
     pub(super) fsyncs: u64,
 }
 
 impl Records {
-    /// Records go to the partitions in turn.
+    /// Returns a range of partition `index`'s records. Records are distributed round-robin.
     pub(super) fn of_partition(
         index: usize,
         partitions: usize,
@@ -57,12 +57,12 @@ impl Records {
         Self { record_bytes, first_number: index as u64, step: partitions as u64, range }
     }
 
-    /// How many fit into one write, with a partial block at both ends.
+    /// The number of records that fit into one write, allowing for a partial block at both ends.
     pub(super) fn per_write(record_bytes: u64) -> u64 {
         (WRITE_BYTES_MAX - 2 * BLOCK) / record_bytes
     }
 
-    /// The whole blocks of the stream that hold the records, in bytes.
+    /// The block-aligned byte range of the stream that holds the records.
     pub(super) fn blocks(&self) -> Range<u64> {
         let (start, end) = (self.range.start * self.record_bytes, self.range.end * self.record_bytes);
         start / BLOCK * BLOCK..end.next_multiple_of(BLOCK)

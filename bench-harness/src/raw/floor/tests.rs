@@ -1,4 +1,4 @@
-//! The floor against known values: on a simulated disk whose timing is known, and by reading the files back.
+//! Tests of the bare-disk baseline, on a simulated disk with known timing and by reading the files back.
 
 use std::fs;
 use std::os::fd::AsRawFd;
@@ -43,7 +43,7 @@ fn one_fsync_serves_all_due_records_whatever_the_partition_count() {
         // The first record alone, then ten for each millisecond.
         assert_eq!(commits(&operations), 1 + 1000);
         assert!(!operations.iter().any(|it| matches!(it, Operation::Fsync { .. })));
-        // The ten have waited 0, 0.1, ... 0.9 ms for their commit to start.
+        // Those ten records waited 0, 0.1, ... 0.9 ms for their commit to start.
         let times = Times::of(scheduler.latencies());
         assert_eq!(
             (times.count, (times.p50_us / 100.0).round(), (times.max_us / 100.0).round()),
@@ -88,7 +88,7 @@ fn each_half_of_the_commit_log_has_every_partition_written_and_fsynced() {
     }
 }
 
-/// Under target/: some systems have a /tmp in memory, which has no direct I/O.
+/// A directory under target/, because /tmp may be a tmpfs without direct I/O.
 fn directory() -> PathBuf {
     std::env::current_exe().unwrap().parent().unwrap().to_owned()
 }

@@ -1,4 +1,4 @@
-//! Loads of groups, which move no records.
+//! Tests of `groups` results in reports.
 
 use super::*;
 use crate::broker::Usage;
@@ -8,7 +8,7 @@ use crate::machine::Disk;
 
 const MIB: u64 = 1 << 20;
 
-/// Each heartbeat or commit cost the broker so much.
+/// A result in which each heartbeat or commit cost the broker `cpu_us`.
 fn findings(target: &str, load: Kind, cpu_us: f64) -> Findings {
     let rate = |lag| Rate { count: 1000, per_s: 50.0, latency: percentiles(1000, 2), lag };
     Findings {
@@ -42,7 +42,7 @@ fn findings(target: &str, load: Kind, cpu_us: f64) -> Findings {
     }
 }
 
-/// As `groups` writes it.
+/// Serializes a result as the `groups` command does.
 fn document(findings: &Findings, machine: serde_json::Value) -> String {
     let mut document = serde_json::to_value(findings).unwrap();
     let heading = serde_json::json!({
@@ -91,7 +91,7 @@ fn the_same_load_on_several_brokers_stands_side_by_side() {
     assert_eq!(cells(&table, "broker memory after MiB")[0], "110");
     assert_eq!(cells(&table, "broker memory, growth MiB")[0], "10.0");
     assert_eq!(cells(&table, "broker memory, growth KiB/member")[0], "256");
-    assert_eq!(cells(&table, "all groups formed, members in a hurry s")[0], "1.50");
+    assert_eq!(cells(&table, "all groups formed, with fast heartbeats s")[0], "1.50");
     assert!(table.iter().all(|(name, _)| !name.contains("commit")), "{table:?}");
     let commits = comparison(&report, 1);
     assert_eq!(cells(&commits, "broker CPU µs/commit"), ["7.00"], "one broker is compared with none");
@@ -101,7 +101,7 @@ fn the_same_load_on_several_brokers_stands_side_by_side() {
     for words in [
         "<h3>Groups without records: steady</h3>",
         "10 groups of 4 members, protocol consumer, 4 partitions, 40 connections.",
-        "<th scope=\"col\" class=\"n\">b, fsync: os / first</th>",
+        "<th scope=\"col\" class=\"n\">b, fsync: os / baseline</th>",
         "<th scope=\"row\">broker CPU</th><td>µs/heartbeat</td><td class=\"n\">11.0 [10.0 … 12.0]</td>",
         "<h3>Groups without records: commits</h3>",
     ] {
@@ -139,10 +139,10 @@ fn a_load_that_may_not_be_used_is_marked_and_in_no_median() {
     assert_eq!(cells(&comparison(&report, 0), "broker CPU µs/heartbeat"), ["10.0"]);
     let page = html::page(&report);
     for words in [
-        "2 of 4 runs may not be used",
+        "2 of 4 runs are invalid",
         "INCOMPLETE</strong> a, fsync: os (g01.json): a &lt;broker&gt; died",
         "BROKEN</strong> a, fsync: os (g02.json): heartbeats: its p99 is 1 µs",
-        "the generator was late itself (p99 2.0 ms)",
+        "the load generator lagged (p99 2.0 ms)",
     ] {
         assert!(page.contains(words), "{words} in {page}");
     }
@@ -171,12 +171,12 @@ fn changes_of_groups_are_medians_of_rounds_and_other_changes_have_a_table_of_the
     ]);
     let table = comparison(&report, 0);
     assert_eq!(cells(&table, "formed ms"), ["2.00 [1.00 … 3.00]", "5.00 [4.00 … 6.00]", "2.50×"]);
-    assert_eq!(cells(&table, "formed again without those who went ms")[0], "20.0 [10.0 … 30.0]");
-    assert_eq!(cells(&table, "formed again with them back ms")[1], "500 [400 … 600]");
-    assert_eq!(cells(&table, "asked again: REBALANCE_IN_PROGRESS answers")[..2], ["5.00", "5.00"]);
+    assert_eq!(cells(&table, "rebalanced after members left ms")[0], "20.0 [10.0 … 30.0]");
+    assert_eq!(cells(&table, "rebalanced after members rejoined ms")[1], "500 [400 … 600]");
+    assert_eq!(cells(&table, "retried: REBALANCE_IN_PROGRESS responses")[..2], ["5.00", "5.00"]);
     assert_eq!(crate::report::loads::of(&report.machines[0]).len(), 2);
     let page = html::page(&report);
-    assert!(page.contains("; 9 of them hang up at once, sessions of 45 s."), "{page}");
+    assert!(page.contains("; 9 of them disconnect at once, sessions of 45 s."), "{page}");
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn in_csv_a_load_is_a_line_with_columns_of_its_own_behind_those_of_runs() {
     // The machine's name has three commas.
     assert_eq!((lines[0].len() + 3, lines.len()), (lines[1].len(), 3));
     assert_eq!(lines[1].len(), lines[2].len());
-    assert!(text.starts_with(alone.lines().next().unwrap()), "what runs have comes first: {text}");
+    assert!(text.starts_with(alone.lines().next().unwrap()), "the columns of ordinary runs come first: {text}");
     let cell = |line: usize, name: &str| {
         let at = lines[0].iter().position(|it| *it == name).unwrap_or_else(|| panic!("no {name} in {text}"));
         lines[line][if at > 2 { at + 3 } else { at }]

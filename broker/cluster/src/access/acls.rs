@@ -1,4 +1,4 @@
-//! The ACLs that there are, and an index by which one question takes the same time however many they are.
+//! The set of ACLs, indexed so that the cost of an authorization check does not depend on their number.
 
 use core::net::IpAddr;
 use std::collections::{BTreeMap, HashMap};
@@ -16,25 +16,26 @@ use super::words::{Operation, PatternType, PermissionType, Resource, ResourceTyp
 pub struct Acls {
     by_id: BTreeMap<Uuid, AccessControlEntryRecord>,
     by_principal: HashMap<Principal, Patterns<Rules>>,
-    /// Those for everybody.
+    /// ACLs for the wildcard principal `User:*`.
     of_all: Patterns<Rules>,
-    /// How many there are on what, for whomever.
+    /// Number of ACLs on each resource pattern, over all principals.
     on: Patterns<Count>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Count(usize);
 
-/// What ACLs say to a question.
+/// The ACLs that match one authorization check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Said {
     pub(super) denied_by: Option<Uuid>,
     pub(super) allowed_by: Option<Uuid>,
-    /// Some are about the resource, if only about something else that can be done with it. There may be more, for others.
+    /// This principal or `User:*` has an ACL on the resource, for any operation. Other principals' ACLs are
+    /// not considered.
     pub(super) is_known: bool,
 }
 
-/// What an ACL says, read.
+/// A parsed ACL record.
 struct Entry<'a> {
     principal: Principal,
     pattern: Pattern<'a>,
@@ -47,7 +48,7 @@ impl Acls {
         self.by_id.get(&id)
     }
 
-    /// By their ids.
+    /// Iterates in order of ACL id.
     pub fn iter(&self) -> impl Iterator<Item = &AccessControlEntryRecord> {
         self.by_id.values()
     }
@@ -60,10 +61,10 @@ impl Acls {
         self.by_id.is_empty()
     }
 
-    /// Whether there is one that says the same, under whatever id.
+    /// Whether an ACL with the same content exists, under any id.
     pub fn says(&self, record: &AccessControlEntryRecord) -> bool {
         let Some(Entry { principal, pattern, host: Some(host), rule }) = Entry::of(record) else {
-            // Few are such that they never hold, and they are in no index.
+            // ACLs that can never match are rare and not indexed, so scan for them.
             return self.iter().any(|it| AccessControlEntryRecord { id: record.id, ..it.clone() } == *record);
         };
         let rules = self.of(&principal).and_then(|patterns| patterns.get(pattern));
@@ -88,7 +89,7 @@ impl Acls {
         self.by_id.insert(record.id, record);
     }
 
-    /// False if there was none.
+    /// Returns false if there is no such ACL.
     pub(crate) fn remove(&mut self, id: Uuid) -> bool {
         let Some(record) = self.by_id.remove(&id) else { return false };
         let Some(Entry { principal, pattern, host, .. }) = Entry::of(&record) else { return true };
@@ -109,12 +110,12 @@ impl Acls {
         if principal.is_everybody() { Some(&self.of_all) } else { self.by_principal.get(principal) }
     }
 
-    /// What holds for a principal: its own, and what is for everybody.
+    /// The ACLs that apply to a principal: its own and those of `User:*`.
     fn patterns_of(&self, principal: &Principal) -> impl Iterator<Item = &Patterns<Rules>> {
         self.by_principal.get(principal).into_iter().chain([&self.of_all])
     }
 
-    /// What is said to whoever wants to do something from an address.
+    /// Finds the ACLs that allow or deny an operation on a resource for a principal at an address.
     pub(super) fn ask(&self, who: &Principal, from: IpAddr, wants: Operation, with: Resource<'_>) -> Said {
         let mut said = Said::default();
         for patterns in self.patterns_of(who) {
@@ -130,7 +131,7 @@ impl Acls {
         said
     }
 
-    /// Whether any ACL is about a resource.
+    /// Whether any principal has an ACL that matches the resource.
     pub(super) fn know(&self, resource: Resource<'_>) -> bool {
         let mut count = 0;
         self.on
@@ -138,8 +139,8 @@ impl Acls {
         count > 0
     }
 
-    /// Whether there may be a resource of a kind with which somebody may do something. Kafka: what one operation implies does
-    /// not count here.
+    /// Whether the principal may perform the operation on at least one possible resource of this type. Kafka:
+    /// implied operations do not count here.
     pub(super) fn allow_any(
         &self,
         who: &Principal,
@@ -166,7 +167,7 @@ impl Acls {
 }
 
 impl<'a> Entry<'a> {
-    /// `None`: about something that this version does not know.
+    /// Returns `None` if the record has a code that this version does not know.
     fn of(record: &'a AccessControlEntryRecord) -> Option<Self> {
         let pattern = Pattern {
             resource_type: ResourceType::from_code(record.resource_type)?,
@@ -185,7 +186,7 @@ impl<'a> Entry<'a> {
 }
 
 impl Rule {
-    /// Not counting what an operation implies. Kafka: to be denied something is to be denied nothing else.
+    /// Ignores implied operations. Kafka: denying one operation denies no other.
     fn is_for(&self, wants: Operation) -> bool {
         self.operation == wants || self.operation == Operation::All
     }
@@ -205,7 +206,7 @@ impl FromIterator<AccessControlEntryRecord> for Acls {
     }
 }
 
-/// The rest follows from them.
+/// Compares only the records, because the indexes are derived from them.
 impl PartialEq for Acls {
     fn eq(&self, other: &Self) -> bool {
         self.by_id == other.by_id

@@ -1,4 +1,4 @@
-//! Kafka's StandardAuthorizer: who may do what, by the ACLs that there are.
+//! Kafka's StandardAuthorizer: decides from the ACLs whether a principal may perform an operation.
 
 use core::net::IpAddr;
 use std::collections::HashSet;
@@ -10,7 +10,7 @@ use super::Principal;
 use super::acls::Acls;
 use super::words::{Operation, PatternType, PermissionType, Resource, ResourceType};
 
-/// What a broker was started with.
+/// The authorizer's static configuration.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Authorizer {
     /// super.users
@@ -19,14 +19,14 @@ pub struct Authorizer {
     pub allow_everyone_if_no_acl_found: bool,
 }
 
-/// Who asks, and from where.
+/// The principal and client address of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Asker<'a> {
     pub principal: &'a Principal,
     pub address: IpAddr,
 }
 
-/// What a decision is due to.
+/// The result of an authorization check, and its reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
     SuperUser,
@@ -36,21 +36,22 @@ pub enum Rule {
     Denied {
         by: Uuid,
     },
-    /// No ACL is about the resource.
+    /// No ACL matches the resource.
     DefaultAllow,
     DefaultDeny,
 }
 
 impl Authorizer {
-    /// `super.users`: `User:alice;User:bob`.
+    /// Parses `super.users`, such as `User:alice;User:bob`.
     ///
     /// # Errors
-    /// Names what is no principal.
+    /// Names the entry that is not a valid principal.
     pub fn super_users(text: &str) -> Result<HashSet<Principal>, String> {
         text.split(';').map(str::trim).filter(|user| !user.is_empty()).map(str::parse).collect()
     }
 
-    /// Whether somebody may do something with a resource, and why. Kafka: one ACL that denies it counts more than all that allow it.
+    /// Decides whether the caller may perform an operation on a resource. Kafka: one DENY overrides every
+    /// ALLOW.
     pub fn decide(&self, acls: &Acls, asker: Asker<'_>, wants: Operation, with: Resource<'_>) -> Rule {
         if self.super_users.contains(asker.principal) {
             return Rule::SuperUser;
@@ -59,7 +60,7 @@ impl Authorizer {
         match (said.denied_by, said.allowed_by) {
             (Some(by), _) => Rule::Denied { by },
             (None, Some(by)) => Rule::Allowed { by },
-            // Kafka: an ACL on the resource for anybody shuts all others out.
+            // Kafka: an ACL on the resource for any principal disables the default allow for all others.
             (None, None) if self.allow_everyone_if_no_acl_found && !said.is_known && !acls.know(with) => {
                 Rule::DefaultAllow
             }
@@ -67,9 +68,11 @@ impl Authorizer {
         }
     }
 
-    /// Whether somebody may do something with any resource of a kind, if only one that does not exist yet.
+    /// Whether the caller may perform an operation on any resource of a type, even one that does not exist
+    /// yet.
     pub fn allows_any(&self, acls: &Acls, asker: Asker<'_>, wants: Operation, kind: ResourceType) -> bool {
-        // Kafka: asks for a name like any other, which finds super users, and those who may because there is no ACL.
+        // Kafka: first checks an arbitrary name, which covers super users and
+        // `allow.everyone.if.no.acl.found`.
         let any = Resource { kind, name: "hardcode" };
         self.decide(acls, asker, wants, any).allows()
             || acls.allow_any(asker.principal, asker.address, wants, kind)
@@ -81,7 +84,7 @@ impl Rule {
         matches!(self, Self::SuperUser | Self::Allowed { .. } | Self::DefaultAllow)
     }
 
-    /// As Kafka's audit log has it.
+    /// Formats the reason as Kafka's audit log does.
     pub fn describe(self, acls: &Acls) -> impl fmt::Display {
         Described { rule: self, acls }
     }

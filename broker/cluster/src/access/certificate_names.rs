@@ -2,7 +2,8 @@
 
 use super::java_regex::{BacktrackLimitExceeded, JavaRegex, MissingGroup, Replacement};
 
-/// Kafka: the first rule that fits counts; whom none fits stays out. No rules at all are `DEFAULT`.
+/// Kafka: the first matching rule applies, and a client that matches none is rejected. An empty list means
+/// `DEFAULT`.
 #[derive(Clone, Debug, Default)]
 pub struct CertificateNames(Vec<Rule>);
 
@@ -20,11 +21,12 @@ enum Case {
 }
 
 const RULE: &str = "RULE:";
-/// Kafka: what a rule says that is only to be taken as it is.
+/// Kafka: the rule that leaves the subject unchanged.
 const DEFAULT: &str = "DEFAULT";
 
 impl CertificateNames {
-    /// `DEFAULT`, or `RULE:pattern/replacement/` with `L` or `U` behind it; several with commas between them.
+    /// Parses a comma-separated list of `DEFAULT` and `RULE:pattern/replacement/`, the latter with an
+    /// optional `L` or `U` suffix.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut rules = Vec::new();
         // Kafka: empty rules are ignored.
@@ -45,7 +47,7 @@ impl CertificateNames {
         Ok(Self(rules))
     }
 
-    /// The user whom a subject such as `CN=eve,O=Mill` stands for.
+    /// Maps a subject such as `CN=eve,O=Mill` to a user name.
     pub fn user(&self, subject: &str) -> Option<String> {
         self.map(subject).ok()
     }
@@ -65,7 +67,7 @@ impl CertificateNames {
 }
 
 impl Rule {
-    /// The first rule, and what is behind it.
+    /// Parses the first rule and returns it with the remaining text.
     fn read(text: &str) -> Result<(Self, &str), String> {
         if let Some(behind) = text.strip_prefix(DEFAULT) {
             return Ok((Self::Default, behind));
@@ -99,7 +101,7 @@ impl Rule {
     }
 }
 
-/// What stands before the next slash that no backslash escapes, and what behind it.
+/// Splits at the next unescaped slash.
 fn until_slash(text: &str) -> Option<(&str, &str)> {
     let mut is_escaped = false;
     for (at, char) in text.char_indices() {
@@ -115,7 +117,7 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
 mod tests {
     use super::*;
 
-    /// Those of Apache Kafka's documentation, and of its tests.
+    /// The examples are from Apache Kafka's documentation and tests.
     #[test]
     fn subjects_become_users_as_in_kafka() {
         let rules = "RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/, RULE:^CN=(.*?),OU=(.*?),O=(.*?),L=(.*?),ST=(.*?),C=(.*?)$/$1@$2/L,\

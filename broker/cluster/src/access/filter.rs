@@ -1,4 +1,4 @@
-//! Which ACLs somebody asks for.
+//! The ACL filter of DescribeAcls and DeleteAcls.
 
 use protocol::messages::AccessControlEntryRecord;
 use protocol::messages::DescribeAclsRequest;
@@ -6,8 +6,8 @@ use protocol::messages::delete_acls_request::DeleteAclsFilter;
 
 use super::words::{ANY, MATCH, Operation, PatternType, PermissionType, ResourceType, WILDCARD};
 
-/// What an ACL has to be. Texts that are not there, and `ANY`, hold for all; `MATCH` takes whatever is about the resource of that
-/// name.
+/// A null string or `ANY` matches everything. `MATCH` selects every pattern that applies to the named
+/// resource.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AclFilter(DeleteAclsFilter);
 
@@ -16,7 +16,7 @@ impl AclFilter {
         self.has_known_pattern() && self.has_known_entry()
     }
 
-    /// Kafka judges what it is about apart from the rest.
+    /// Kafka validates the resource pattern separately from the entry.
     pub fn has_known_pattern(&self) -> bool {
         let is_pattern = matches!(self.0.pattern_type_filter, ANY | MATCH)
             || PatternType::from_code(self.0.pattern_type_filter).is_some();

@@ -1,5 +1,6 @@
-//! Regular expressions with the syntax and semantics of `java.util.regex`, as Kafka's settings contain them.
-//! A pattern is translated for `fancy-regex`; a construct without an exact translation is refused by name.
+//! Regular expressions with the syntax and semantics of `java.util.regex`, as used in Kafka's settings. A
+//! pattern is translated for `fancy-regex`; a construct without an exact translation is rejected with an
+//! error that names it.
 //!
 //! `\b` is ASCII, as in Java 19 and later. Unlike in Java, a group inside a look-around that was backtracked
 //! over does not keep its capture.

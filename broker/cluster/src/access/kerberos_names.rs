@@ -4,29 +4,30 @@ use regex::Regex;
 
 use super::java_regex::{BacktrackLimitExceeded, JavaRegex, MissingGroup, Replacement};
 
-/// Kafka: the first rule that fits counts; without one, nobody comes in.
+/// Kafka: the first matching rule applies, and a principal that matches none is rejected.
 #[derive(Clone, Debug, Default)]
 pub struct KerberosNames {
     rules: Vec<Rule>,
-    /// Whose names need no realm.
+    /// The default realm, used by the rule `DEFAULT`.
     realm: String,
 }
 
 #[derive(Clone, Debug)]
 enum Rule {
-    /// Whoever is of our realm, by the first part of the name.
+    /// Maps a principal of the default realm to the first component of its name.
     Default,
     Shaped(Box<Shaped>),
 }
 
-/// `RULE:[parts:format](fits)s/pattern/replacement/g` with `/L` or `/U` behind it; what follows the format may be missing.
+/// `RULE:[parts:format](condition)s/pattern/replacement/g` with an optional `/L` or `/U` suffix. Everything
+/// after the format is optional.
 #[derive(Clone, Debug)]
 struct Shaped {
     parts: usize,
     /// Literal texts, each followed by the part with that index, if any.
     format: Vec<(String, Option<usize>)>,
     fits: Option<JavaRegex>,
-    /// The pattern, what takes its place, and whether that happens more than once.
+    /// The pattern, its replacement, and whether all matches are replaced.
     replace: Option<(JavaRegex, Replacement, bool)>,
     case: Option<char>,
 }
@@ -35,7 +36,7 @@ impl KerberosNames {
     pub fn parse(rules: &[String], realm: &str) -> Result<Self, String> {
         let shape =
             Regex::new(r"^RULE:\[([0-9]+):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g)?)?/?([LU])?$");
-        let shape = shape.expect("a pattern of ours");
+        let shape = shape.expect("the rule syntax is a valid regular expression");
         let rule = |text: &String| {
             if text == "DEFAULT" {
                 return Ok(Rule::Default);
@@ -49,7 +50,7 @@ impl KerberosNames {
         Ok(Self { rules: rules.iter().map(rule).collect::<Result<_, String>>()?, realm: realm.to_owned() })
     }
 
-    /// The user whom a principal stands for.
+    /// Maps a Kerberos principal to a user name.
     pub fn user(&self, principal: &str) -> Result<String, String> {
         self.user_with_default_realm(principal, &self.realm)
     }
@@ -69,11 +70,11 @@ impl KerberosNames {
         });
         match user {
             Some(Ok(user)) if user.contains(['/', '@']) => {
-                Err(format!("the rules make `{user}` of {principal}: no simple name"))
+                Err(format!("the rules map {principal} to `{user}`, which is not a simple name"))
             }
             Some(Ok(user)) => Ok(user),
             Some(Err(limit)) => Err(format!("a rule failed on {principal}: {limit}")),
-            None => Err(format!("no rule fits {principal} (the default realm is {default_realm})")),
+            None => Err(format!("no rule matches {principal} (the default realm is {default_realm})")),
         }
     }
 }
@@ -155,7 +156,7 @@ mod tests {
         assert_eq!(mapped.user("Bob@THERE").as_deref(), Ok("Bob"));
         assert_eq!(mapped.user("foo/too@HERE").as_deref(), Ok("F00.T00"));
         assert_eq!(mapped.user("carol@HERE").as_deref(), Ok("carol"));
-        assert!(names(&["RULE:[1:$1@$0]"]).user("bob@THERE").is_err(), "no simple name");
+        assert!(names(&["RULE:[1:$1@$0]"]).user("bob@THERE").is_err(), "not a simple name");
         assert_eq!(names(&["RULE:[1:$1]s/(.+)/$1_ext/"]).user("bob@THERE").as_deref(), Ok("bob_ext"));
         for bad in ["", "RULE:", "RULE:[1]", "RULE:[x:$1]", "RULE:[1:$1](*)"] {
             assert!(KerberosNames::parse(&[bad.to_owned()], "HERE").is_err(), "{bad}");

@@ -1,16 +1,16 @@
-//! Something for each name and each beginning of names, found by a name: names by their hash, beginnings in one walk through a tree
-//! of their bytes.
+//! A map from resource patterns to values, queried by resource name. Literal names are in a hash map,
+//! prefixes in a radix tree.
 
 use std::collections::HashMap;
 
 use super::words::{PatternType, ResourceType, WILDCARD};
 
-/// The trees of all types of resources lie in one place: none is so deep that it could not be left.
+/// The nodes of all trees are stored in one vector, so dropping a deep tree does not recurse.
 #[derive(Clone, Debug)]
 pub(super) struct Patterns<T> {
     kinds: Vec<OfKind<T>>,
     branches: Vec<Branch<T>>,
-    /// Branches that are in no tree any more.
+    /// Indexes of unused nodes.
     spare: Vec<usize>,
 }
 
@@ -23,15 +23,15 @@ struct OfKind<T> {
 
 #[derive(Clone, Debug, Default)]
 struct Branch<T> {
-    /// What names have here beyond what the branch above has.
+    /// The bytes that this node adds to its parent's prefix.
     label: Box<[u8]>,
-    /// Of all names that come by here.
+    /// The value for the prefix that ends at this node.
     prefixed: T,
-    /// What is next, by its first byte, in that order.
+    /// The children, sorted by the first byte of their labels.
     next: Vec<(u8, usize)>,
 }
 
-/// Which resources something is about.
+/// The resource pattern of an ACL.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pattern<'a> {
     pub(super) resource_type: ResourceType,
@@ -39,13 +39,14 @@ pub(super) struct Pattern<'a> {
     pub(super) name: &'a str,
 }
 
-/// What can be nothing, and is then not kept.
+/// A value that is removed from the map when it becomes empty.
 pub(super) trait Content: Default {
     fn is_empty(&self) -> bool;
 }
 
 impl<T: Content> Patterns<T> {
-    /// What those patterns have that hold for a name; or for all names that begin so, if the name is a prefix.
+    /// Visits the values of the patterns that match a name or, for a prefix, that match every name with that
+    /// prefix.
     pub(super) fn visit<'a>(
         &'a self,
         kind: ResourceType,
@@ -80,7 +81,7 @@ impl<T: Content> Patterns<T> {
         Some(&branch.prefixed)
     }
 
-    /// Changes what a pattern has. What is empty then goes.
+    /// Updates a pattern's value and removes it if it becomes empty.
     pub(super) fn change(&mut self, pattern: Pattern<'_>, change: impl FnOnce(&mut T)) {
         let (path, is_prefix) = pattern.path();
         let of = self.of_or_new(pattern.resource_type);
@@ -105,7 +106,7 @@ impl<T: Content> Patterns<T> {
         }
     }
 
-    /// The branches from the root to where a path ends, made where they are missing.
+    /// Returns the nodes from the root to the end of `path`, creating the missing ones.
     fn way(&mut self, root: usize, path: &[u8]) -> Vec<usize> {
         let (mut way, mut at, mut rest) = (vec![root], root, path);
         while let Some(&first) = rest.first() {
@@ -124,7 +125,8 @@ impl<T: Content> Patterns<T> {
         way
     }
 
-    /// What a path goes on with behind `above`: `below`, or a new branch for the first bytes of its label that the path has, too.
+    /// Returns the node at which `path` continues after `above`: `below`, or a new node for the prefix that
+    /// `below`'s label shares with `path`.
     fn split(&mut self, above: usize, below: usize, path: &[u8]) -> usize {
         let label = std::mem::take(&mut self.branches[below].label);
         let shared = label.iter().zip(path).take_while(|(one, other)| one == other).count();
@@ -149,7 +151,7 @@ impl<T: Content> Patterns<T> {
         self.branches.len() - 1
     }
 
-    /// Whether something holds for any pattern, which is told as name and type. `*` is the prefix of all names.
+    /// Whether the predicate holds for any pattern, passed as name and type. `*` is the prefix of all names.
     pub(super) fn any(
         &self,
         kind: ResourceType,

@@ -1,4 +1,4 @@
-//! Who a connection speaks for, as Kafka's rules name them.
+//! Kafka's principal: the authenticated identity of a connection.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,7 +6,7 @@ use std::str::FromStr;
 /// `User:alice`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Principal {
-    /// `User`, as long as no plug-in says otherwise.
+    /// Always `User`, unless a plug-in defines another type.
     pub kind: Box<str>,
     pub name: Box<str>,
 }
@@ -18,17 +18,17 @@ impl Principal {
         Self { kind: USER.into(), name: name.into() }
     }
 
-    /// Who does not say.
+    /// The principal of an unauthenticated connection.
     pub fn anonymous() -> Self {
         Self::user("ANONYMOUS")
     }
 
-    /// `User:*`: for whom a rule is that is for all.
+    /// Whether this is `User:*`, which matches every principal in an ACL.
     pub fn is_everybody(&self) -> bool {
         &*self.kind == USER && &*self.name == "*"
     }
 
-    /// And not what a plug-in calls otherwise.
+    /// Whether the type is `User` rather than one defined by a plug-in.
     pub fn is_user(&self) -> bool {
         *self.kind == *USER
     }
@@ -47,7 +47,7 @@ impl Default for Principal {
 impl FromStr for Principal {
     type Err = String;
 
-    /// Kafka: everything behind the first colon is the name.
+    /// Kafka: everything after the first colon is the name.
     fn from_str(text: &str) -> Result<Self, String> {
         match text.split_once(':') {
             Some((kind, name)) if !kind.is_empty() => Ok(Self { kind: kind.into(), name: name.into() }),

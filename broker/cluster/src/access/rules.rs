@@ -1,4 +1,4 @@
-//! What one principal may do with what fits one pattern, from which hosts.
+//! The ACL entries of one principal on one resource pattern, indexed by host.
 
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::collections::BTreeMap;
@@ -11,12 +11,12 @@ use super::words::{Operation, PermissionType, WILDCARD};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rules {
-    /// Most are.
+    /// Entries for the host `*`, the common case.
     from_anywhere: Vec<Rule>,
     from: BTreeMap<Network, Vec<Rule>>,
 }
 
-/// One ACL, as far as it is not known by where it lies.
+/// The fields of an ACL that are not implied by its position in the index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Rule {
     pub(super) id: Uuid,
@@ -24,14 +24,14 @@ pub(super) struct Rule {
     pub(super) permission: PermissionType,
 }
 
-/// An address, or all that begin with the same bits.
+/// An IP address or a CIDR block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Network {
     bits: u8,
     address: IpAddr,
 }
 
-/// Where a rule holds.
+/// The host of an ACL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Host {
     Any,
@@ -39,11 +39,11 @@ pub(super) enum Host {
 }
 
 impl Rules {
-    /// Those that hold for who comes from an address.
+    /// Visits the entries that apply to a client address.
     pub(super) fn visit(&self, address: IpAddr, mut see: impl FnMut(&Rule)) {
         self.from_anywhere.iter().for_each(&mut see);
         let mut lengths = self.from.range::<Network, _>(..);
-        // One look for each length that there is, however many networks have it.
+        // One lookup per distinct prefix length, however many networks have that length.
         while let Some((&Network { bits, .. }, _)) = lengths.next() {
             if let Some(rules) = Network::of(address, bits).and_then(|network| self.from.get(&network)) {
                 rules.iter().for_each(&mut see);
@@ -88,7 +88,7 @@ impl Content for Rules {
 }
 
 impl Host {
-    /// `None`: no address has this name. Kafka asks nobody for addresses, so such a rule never holds.
+    /// Returns `None` for a host name. Kafka does not resolve names here, so such an ACL never matches.
     pub(super) fn parse(text: &str) -> Option<Self> {
         match text {
             WILDCARD => Some(Self::Any),
@@ -102,10 +102,10 @@ impl Host {
 }
 
 impl Network {
-    /// An address and how many of its bits count: `10.0.0.0/8`.
+    /// Parses CIDR notation, such as `10.0.0.0/8`.
     ///
     /// # Errors
-    /// Kafka's words for what is wrong.
+    /// Kafka's error message.
     pub fn parse(text: &str) -> Result<Self, String> {
         let unread = || format!("Could not parse [{text}]");
         let (address, bits) = text.split_once('/').ok_or_else(unread)?;
@@ -115,7 +115,7 @@ impl Network {
             let bits =
                 network.ok_or_else(|| format!("{} - prefix length must be between 0 and 128", unread()))?;
             let parsed = address.parse::<Ipv6Addr>().map_err(|_| format!("Could not parse [{address}]"))?;
-            // Java takes these for the other kind.
+            // Java treats IPv4-mapped addresses as IPv4.
             if parsed.to_ipv4_mapped().is_some() {
                 return Err(format!("Could not parse [{address}] - not an IPv6 address"));
             }
@@ -133,7 +133,7 @@ impl Network {
         Self::of(Ipv4Addr::from(parts).into(), number(bits, 2, 32)?).ok_or_else(unread)
     }
 
-    /// `None`: addresses of that kind are shorter.
+    /// Returns `None` if `bits` exceeds the width of the address.
     fn of(address: IpAddr, bits: u8) -> Option<Self> {
         let cut = |width: u32| width.checked_sub(bits.into());
         let address = match address {

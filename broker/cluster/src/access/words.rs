@@ -1,6 +1,6 @@
-//! Kafka's words for what can be done with what, each with its number on the wire.
+//! Kafka's ACL operations, resource types, pattern types and permission types, with their wire codes.
 
-/// An enum of numbers that have a name: `$name`'s `from_code` knows no others.
+/// Defines an enum with wire codes and Kafka's names. `from_code` returns `None` for any other code.
 macro_rules! words {
     ($(#[$doc:meta])* $name:ident { $($(#[$of:meta])* $variant:ident = $code:literal $text:literal,)* }) => {
         $(#[$doc])*
@@ -18,7 +18,7 @@ macro_rules! words {
                 self as i8
             }
 
-            /// As Kafka writes it.
+            /// Kafka's name for the value.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $text,)* }
             }
@@ -27,7 +27,7 @@ macro_rules! words {
 }
 
 words! {
-    /// What somebody wants to do, or a rule is about.
+    /// The operation of a request or an ACL.
     Operation {
         All = 2 "ALL",
         Read = 3 "READ",
@@ -58,11 +58,11 @@ words! {
 }
 
 words! {
-    /// Which resources a rule is about.
+    /// How an ACL's resource name is matched.
     PatternType {
-        /// The one of that name, or all if the name is `*`.
+        /// The resource with that name, or all resources if the name is `*`.
         Literal = 3 "LITERAL",
-        /// Those whose names begin so.
+        /// The resources whose names start with the prefix.
         Prefixed = 4 "PREFIXED",
     }
 }
@@ -74,17 +74,17 @@ words! {
     }
 }
 
-/// For what there is no other word: a filter for everything, and a pattern that finds what concerns a name.
+/// Codes used only in filters: `ANY` matches every value, `MATCH` every pattern that applies to a name.
 pub const ANY: i8 = 1;
 pub const MATCH: i8 = 2;
 
-/// The name of the one cluster there is.
+/// The name of the only cluster resource.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
-/// Any host, and as a literal name, any resource.
+/// Matches any host and, as a literal name, any resource.
 pub const WILDCARD: &str = "*";
 
 impl Operation {
-    /// Whether to be allowed this is to be allowed `other`, too. Kafka: to be denied it is not.
+    /// Whether allowing this operation also allows `other`. Kafka: denying it does not deny `other`.
     pub(super) fn implies(self, other: Self) -> bool {
         match other {
             _ if self == other || self == Self::All => true,
@@ -96,7 +96,8 @@ impl Operation {
 }
 
 impl ResourceType {
-    /// What can be done with it: what clients are told as bits if they ask what they may do.
+    /// The operations valid for this resource type, reported to clients in the authorized-operations bit
+    /// field.
     pub fn operations(self) -> &'static [Operation] {
         use Operation::*;
         match self {
@@ -112,7 +113,7 @@ impl ResourceType {
     }
 }
 
-/// Something that can be asked for.
+/// A resource to authorize access to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resource<'a> {
     pub kind: ResourceType,

@@ -9,10 +9,10 @@ use super::{Controller, Refused, refuse};
 use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
 
-/// Kafka's size of a block.
+/// The same block size as in Kafka.
 pub const PRODUCER_IDS_PER_BLOCK: i64 = 1000;
 
-/// A broker asks for ids.
+/// A broker's request for a block of producer ids.
 #[derive(Clone, Copy, Debug)]
 pub struct AllocateProducerIds {
     pub broker_id: i32,
@@ -37,7 +37,7 @@ impl Controller {
         Decision { records: vec![MetadataRecord::ProducerIds(record)], reply: Ok(first..next_producer_id) }
     }
 
-    /// Whether a broker is the incarnation that is registered.
+    /// Checks that `epoch` is the broker's currently registered epoch.
     pub(super) fn check_broker_epoch(&self, id: i32, epoch: i64) -> Result<(), Refused> {
         let message = match self.image.brokers.get(&id) {
             Some(broker) if broker.epoch == epoch => return Ok(()),

@@ -1,4 +1,4 @@
-//! AlterClientQuotas: how much users, client ids and addresses may have.
+//! AlterClientQuotas: sets and removes quotas of users, client ids and IP addresses.
 
 use core::net::IpAddr;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use crate::metadata::MetadataRecord;
 use crate::metadata::security::QuotaEntity;
 use crate::quota::{CONNECTION_CREATION_RATE, QuotaType};
 
-/// What a quota limits, and the largest value that Kafka's type for it holds; `None` if it may be a fraction.
+/// A quota key and the maximum of its integer type in Kafka, or `None` if it may be fractional.
 type Key = (&'static str, Option<f64>);
 
 const OF_USERS_AND_CLIENTS: &[Key] = &[
@@ -35,7 +35,7 @@ impl Controller {
         let mut records = Vec::new();
         let mut answered: BTreeMap<QuotaEntity, Option<Refused>> = BTreeMap::new();
         for entry in &request.entries {
-            // Kafka: of a type named twice the last name counts.
+            // Kafka: if an entity type is repeated, the last name wins.
             let entity: BTreeMap<_, _> =
                 entry.entity.iter().map(|it| (it.entity_type.clone(), it.entity_name.clone())).collect();
             let entity: QuotaEntity = entity.into_iter().collect();
@@ -98,7 +98,7 @@ impl Controller {
     }
 }
 
-/// What can be limited for such an entity, if it is one.
+/// Validates the entity and returns the quota keys that apply to it.
 fn keys_of(entity: &QuotaEntity) -> Result<&'static [Key], Refused> {
     if entity.is_empty() {
         return Err(invalid("Invalid empty client quota entity"));
@@ -114,7 +114,7 @@ fn keys_of(entity: &QuotaEntity) -> Result<&'static [Key], Refused> {
     match entity.iter().find(|(kind, _)| kind == "ip") {
         None => Ok(OF_USERS_AND_CLIENTS),
         Some(_) if entity.len() > 1 => Err(invalid("Invalid empty client quota entity")),
-        // Kafka also takes the name of a host that it can resolve at the moment.
+        // Kafka also accepts a host name that it can currently resolve.
         Some((_, Some(address))) if address.parse::<IpAddr>().is_err() => {
             Err(invalid(format!("{address} is not a valid IP or resolvable host.")))
         }
@@ -123,7 +123,7 @@ fn keys_of(entity: &QuotaEntity) -> Result<&'static [Key], Refused> {
 }
 
 fn check_value(keys: &[Key], key: &str, value: f64) -> Result<(), Refused> {
-    /// Kafka takes what is this near to a whole number for one.
+    /// Kafka treats a value this close to an integer as an integer.
     const EPSILON: f64 = 1e-6;
     let Some((_, max)) = keys.iter().find(|(name, _)| *name == key) else {
         return Err(invalid(format!("Invalid configuration key {key}")));

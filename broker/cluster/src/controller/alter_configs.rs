@@ -1,8 +1,7 @@
-//! AlterConfigs and IncrementalAlterConfigs: settings of topics, groups, brokers and client metrics change while everything
-//! runs.
+//! AlterConfigs and IncrementalAlterConfigs: dynamic settings of topics, groups, brokers and client metrics.
 //!
-//! A resource's changes are made together or not at all, whatever becomes of other resources. Of a broker's settings only
-//! those change that [`live_settings`] names.
+//! The changes to one resource are atomic and independent of other resources. Only the broker settings listed
+//! in [`live_settings`] can change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,51 +19,52 @@ use crate::metadata::{Image, Layers, MetadataRecord, Overrides, ResourceKind};
 use crate::setting::{Kind, Setting, has_reference};
 use crate::{group_settings, live_settings, topic_settings};
 
-/// Resources to change, some of which may be refused. The reply has an outcome for each, in the same order.
+/// The resources to change. The reply has one result per resource, in the same order.
 #[derive(Clone, Debug)]
 pub struct AlterConfigs {
     pub resources: Vec<Altered>,
     pub validate_only: bool,
 }
 
+/// The changes to one config resource.
 #[derive(Clone, Debug)]
 pub struct Altered {
     pub kind: i8,
     pub name: String,
     pub changes: Vec<Change>,
-    /// What is not among the changes goes back to its default.
+    /// Settings that are not in `changes` revert to their defaults, as in the legacy AlterConfigs.
     pub replaces_all: bool,
 }
 
 #[derive(Clone, Debug)]
 pub struct Change {
     pub name: String,
-    /// As it came: see [`operation`].
+    /// The unvalidated wire code; see [`operation`].
     pub operation: i8,
     pub value: Option<String>,
 }
 
-/// What can be done to a setting, with Kafka's numbers.
+/// Kafka's codes for config operations.
 pub mod operation {
     pub const SET: i8 = 0;
     pub const DELETE: i8 = 1;
-    /// To a list.
+    /// Appends to a list setting.
     pub const APPEND: i8 = 2;
-    /// From a list.
+    /// Removes from a list setting.
     pub const SUBTRACT: i8 = 3;
 }
 
 pub type Outcomes = Vec<Result<(), Refused>>;
 
-/// A resource that there may be.
+/// A config resource with a valid type. It may not exist.
 struct Target {
     kind: ResourceKind,
     name: String,
 }
 
-/// Kafka: no string of a record is longer.
+/// Kafka: the maximum length of a string in a record.
 const STRING_BYTES_MAX: usize = i16::MAX as usize;
-/// What one request may add to the log. Kafka's largest batch of records.
+/// The most that one request may add to the log, which is Kafka's maximum batch size.
 const RECORD_BYTES_MAX: usize = 8 << 20;
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
@@ -90,9 +90,9 @@ impl Controller {
         Decision { records, reply: outcomes }
     }
 
-    /// The records that one resource's changes take.
+    /// Validates one resource's changes and returns their records.
     fn alter(&self, resource: &Altered, target: &Target) -> Result<Vec<MetadataRecord>, Refused> {
-        // Levels of log lines are the process's own, and written down nowhere.
+        // Logger levels are local to the process and are not persisted.
         if target.kind == ResourceKind::BrokerLogger {
             return Ok(Vec::new());
         }
@@ -102,7 +102,7 @@ impl Controller {
             check_operation(target.kind, change)?;
         }
         check_resource_name(target)?;
-        // Order: before anything is collected, so that only settings that there are take room.
+        // Order: check names before collecting values, so that unknown settings use no memory.
         for change in resource.changes.iter().filter(|change| change.operation != operation::DELETE) {
             check_setting_name(target.kind, &change.name)?;
         }
@@ -152,7 +152,7 @@ impl Controller {
         if self.image.feature(ELIGIBLE_LEADER_REPLICAS) == 0 {
             return Ok(());
         }
-        // Kafka: eligible leaders are told by a number that is the same everywhere.
+        // Kafka: ELR requires the same min.insync.replicas on every broker.
         let touched = resource.changes.iter().any(|change| change.name == MIN_INSYNC_REPLICAS);
         if !name.is_empty() && touched {
             return Err(invalid_config(format!(
@@ -168,7 +168,7 @@ impl Controller {
         Ok(())
     }
 
-    /// What leads from one set to the other; nothing for what stays as it is.
+    /// The records that turn `before` into `after`. Unchanged settings produce none.
     fn records_between(&self, target: &Target, before: &Overrides, after: &Overrides) -> Vec<MetadataRecord> {
         let record = |name: &str, value: Option<&str>| {
             MetadataRecord::Config(ConfigRecord {
@@ -184,7 +184,7 @@ impl Controller {
         records.extend(removed.map(|(name, _)| record(name, None)));
         let replicas_changed = before.get(MIN_INSYNC_REPLICAS) != after.get(MIN_INSYNC_REPLICAS);
         if replicas_changed && self.image.feature(ELIGIBLE_LEADER_REPLICAS) > 0 {
-            // Without a name it is about every topic.
+            // An empty name means all topics.
             let topic_name = match target.kind {
                 ResourceKind::Topic => target.name.clone(),
                 _ => String::new(),
@@ -196,12 +196,12 @@ impl Controller {
 }
 
 impl AlterConfigs {
-    /// What a member of a cluster refuses before it asks the controller, which is another node.
+    /// The checks that a broker runs locally before it forwards the request to a remote controller.
     pub fn screen(&self, image: &Image, node_id: i32, statics: &Overrides) -> Outcomes {
         let none = Overrides::default();
         let screened = |(resource, target): (&Altered, Result<Target, Refused>)| {
             let Target { kind: kind @ ResourceKind::Broker, name } = target? else { return Ok(()) };
-            // What is said of all brokers may be meant for those of another make.
+            // A cluster-wide default may be meant for brokers of another implementation.
             if !name.is_empty() {
                 let mut set = resource.changes.iter().filter(|change| change.operation != operation::DELETE);
                 set.try_for_each(|change| check_setting_name(kind, &change.name))?;
@@ -219,8 +219,9 @@ impl AlterConfigs {
         self.resources.iter().zip(targets(node_id, &self.resources)).map(screened).collect()
     }
 
-    /// For each resource that is this broker or all brokers: its name in the image, and its settings after the
-    /// changes. None for other resources, and for one that is refused whatever its values are.
+    /// For each resource that is this broker or the cluster-wide default, returns its name in the image and
+    /// its settings after the changes. Returns `None` for other resources and for those that are rejected
+    /// regardless of their values.
     pub fn broker_settings_after(&self, image: &Image, node_id: i32) -> Vec<Option<(String, Overrides)>> {
         let none = Overrides::default();
         let after = |(resource, target): (&Altered, Result<Target, Refused>)| {
@@ -232,14 +233,14 @@ impl AlterConfigs {
     }
 }
 
-/// A broker's changes without those of settings that cannot change here.
+/// A broker's changes, without the settings that are not dynamic in Millstream.
 fn known_changes(resource: &Altered) -> Altered {
     let mut known = resource.clone();
     known.changes.retain(|change| live_settings::find(&change.name).is_some());
     known
 }
 
-/// What is to be changed, as far as that can be told without looking at what there is.
+/// Validates the resources as far as possible without the image.
 fn targets(node_id: i32, resources: &[Altered]) -> Vec<Result<Target, Refused>> {
     let mut times = BTreeMap::<(i8, &str), usize>::new();
     for resource in resources {
@@ -270,7 +271,7 @@ fn target(node_id: i32, resource: &Altered) -> Result<Target, Refused> {
             Ok(Target { kind, name })
         }
         Some(kind @ ResourceKind::Broker) => Ok(Target { kind, name: broker_name(node_id, &name)? }),
-        // Kafka: not by AlterConfigs.
+        // Kafka: the legacy AlterConfigs cannot change loggers.
         Some(kind @ ResourceKind::BrokerLogger) if !resource.replaces_all => {
             Ok(Target { kind, name: broker_number(node_id, &name)? })
         }
@@ -278,7 +279,7 @@ fn target(node_id: i32, resource: &Altered) -> Result<Target, Refused> {
     }
 }
 
-/// The name a broker's settings are kept under, however its number was written; the empty one is all brokers'.
+/// Normalizes a broker resource's name. The empty name is the cluster-wide default.
 fn broker_name(node_id: i32, name: &str) -> Result<String, Refused> {
     if name.is_empty() { Ok(String::new()) } else { broker_number(node_id, name) }
 }
@@ -311,7 +312,8 @@ fn changed(kind: ResourceKind, resource: &Altered, before: &Overrides) -> Result
     Ok(after)
 }
 
-/// Kafka: what is judged is what would hold for this broker, whoever's settings change.
+/// Kafka: validates the configuration that would take effect on this broker, whichever broker resource
+/// changes.
 fn check_live(now: &Layers<'_>, name: &str, before: &Overrides, after: &Overrides) -> Result<(), Refused> {
     let mut spellings = BTreeMap::<String, usize>::new();
     after.iter().for_each(|(key, _)| *spellings.entry(key.to_lowercase()).or_default() += 1);
@@ -320,7 +322,7 @@ fn check_live(now: &Layers<'_>, name: &str, before: &Overrides, after: &Override
         if name.is_empty() && live_settings::per_broker_only(key).is_some() {
             return Err(invalid_request(format!("{key} cannot be set for all brokers; give a broker's id.")));
         }
-        // Listeners' names have no letter case, so only one of the two would be in force.
+        // Listener names are case-insensitive, so only one of the two settings would take effect.
         if spellings[&key.to_lowercase()] > 1 {
             let message = format!("{key} is already set in another letter case; delete that one first.");
             return Err(invalid_request(message));
@@ -334,9 +336,9 @@ fn check_live(now: &Layers<'_>, name: &str, before: &Overrides, after: &Override
 }
 
 fn check_live_value(name: &str, text: &str) -> Result<(), Refused> {
-    let setting = live_settings::find(name).expect("other settings are not set");
+    let setting = live_settings::find(name).expect("only dynamic settings reach this check");
     setting.parse(text).map_err(|invalid| invalid_request(invalid.0))?;
-    // Kafka: a topic may keep nothing, but that is no default.
+    // Kafka: a retention of 0 is valid for a topic, but not as the broker default.
     if name == "log.retention.ms" && text.trim() == "0" {
         return Err(invalid_request(format!("{name} must be unlimited (-1) or, greater than or equal to 1")));
     }
@@ -357,10 +359,10 @@ fn check_operation(kind: ResourceKind, change: &Change) -> Result<(), Refused> {
         other => return Err(invalid_request(format!("Unknown operations type {other}"))),
     };
     match setting(kind, name) {
-        // Kafka: lists of client metrics are only set.
+        // Kafka: client metrics lists support only SET.
         Some(setting) if setting.kind == Kind::List && kind != ResourceKind::ClientMetrics => Ok(()),
         None if kind == ResourceKind::Broker => check_setting_name(kind, name),
-        // Kafka: brokers say it in other words.
+        // Kafka: the message differs for broker resources.
         Some(_) if kind == ResourceKind::Broker => {
             let verb = verb.to_lowercase();
             Err(invalid_config(format!("Config value {verb} is not allowed for config key: {name}")))
@@ -385,7 +387,7 @@ fn check_resource_name(target: &Target) -> Result<(), Refused> {
         ResourceKind::ClientMetrics if name.is_empty() => {
             Err(invalid_request("Subscription name can't be empty"))
         }
-        // Bytes that were no text have become longer.
+        // Replacing invalid UTF-8 can make a name longer than it was on the wire.
         ResourceKind::Group | ResourceKind::ClientMetrics if name.len() > STRING_BYTES_MAX => {
             Err(invalid_request(format!("The name is longer than {STRING_BYTES_MAX} bytes.")))
         }
@@ -414,12 +416,13 @@ fn check_setting_name(kind: ResourceKind, name: &str) -> Result<(), Refused> {
             invalid_request(format!("Unknown client metrics configuration: {name}"))
         }
         _ => invalid_request(format!(
-            "{name} cannot be changed while the broker runs; set it where the broker is configured and start it anew."
+            "{name} cannot be changed while the broker runs; set it in the broker's configuration and \
+             restart the broker."
         )),
     })
 }
 
-/// What can be set of a resource under that name.
+/// Finds a dynamic setting of a resource type by name.
 fn setting(kind: ResourceKind, name: &str) -> Option<Setting> {
     match kind {
         ResourceKind::Topic => topic_settings::find(name).map(|topic| topic.setting),
@@ -429,7 +432,7 @@ fn setting(kind: ResourceKind, name: &str) -> Option<Setting> {
     }
 }
 
-/// What a setting becomes; `None`: the default.
+/// The setting's value after the change. `None` means the default.
 fn new_value(kind: ResourceKind, change: &Change, before: &Overrides) -> Result<Option<String>, Refused> {
     let given = change.value.as_deref().unwrap_or_default();
     let value = match change.operation {
@@ -449,7 +452,7 @@ fn new_value(kind: ResourceKind, change: &Change, before: &Overrides) -> Result<
     Ok(Some(value))
 }
 
-/// The list with those of the given that it does not have.
+/// Appends the given items that are not yet in the list.
 fn with<'a>(now: impl Iterator<Item = &'a str>, given: &'a str) -> Vec<&'a str> {
     let mut list: Vec<&str> = now.collect();
     let mut seen: BTreeSet<&str> = list.iter().copied().collect();
@@ -457,7 +460,7 @@ fn with<'a>(now: impl Iterator<Item = &'a str>, given: &'a str) -> Vec<&'a str> 
     list
 }
 
-/// The list without the first of each given, as often as it is given.
+/// Removes the first occurrence of each given item, once for each time it is given.
 fn without<'a>(now: impl Iterator<Item = &'a str>, given: &'a str) -> Vec<&'a str> {
     let mut times = BTreeMap::<&str, usize>::new();
     for part in parts(given) {
@@ -473,14 +476,14 @@ fn without<'a>(now: impl Iterator<Item = &'a str>, given: &'a str) -> Vec<&'a st
     .collect()
 }
 
-// Kafka: as Java splits: nothing follows the last comma, but nothing at all is one empty part.
+// Kafka: splits as Java does. Trailing empty parts are dropped, but an empty string is one empty part.
 fn parts(text: &str) -> impl Iterator<Item = &str> {
     let text = if text.is_empty() { None } else { Some(text.trim_end_matches(',')) };
     let is_empty = text == Some("");
     text.unwrap_or_default().split(',').filter(move |_| !is_empty)
 }
 
-/// About what a record takes in the log.
+/// The approximate size of a record in the log.
 fn record_bytes(record: &MetadataRecord) -> usize {
     match record {
         MetadataRecord::Config(it) => {
@@ -490,7 +493,7 @@ fn record_bytes(record: &MetadataRecord) -> usize {
     }
 }
 
-/// Those that were refused for another reason stay so.
+/// Rejects all resources for exceeding the record limit. Those that already have an error keep it.
 fn too_many(targets: Vec<Result<Target, Refused>>) -> Outcomes {
     let refused = || Refused::new(ErrorCode::POLICY_VIOLATION, TOO_MANY_RECORDS);
     targets.into_iter().map(|target| target.and_then(|_| Err(refused()))).collect()

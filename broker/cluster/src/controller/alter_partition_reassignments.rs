@@ -1,5 +1,6 @@
-//! AlterPartitionReassignments: replicas are to lie on other brokers. There are no others yet, so what is asked for is there, or
-//! refused. `kafka-reassign-partitions.sh` asks this, too, where logs only change their directories.
+//! AlterPartitionReassignments on a single node: accepts only the current assignment, since there is no other
+//! broker to move to. `kafka-reassign-partitions.sh` also sends this request when it only moves logs between
+//! directories.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
@@ -51,7 +52,7 @@ impl Controller {
         if partition.replicas[..] == replicas[..] {
             return Ok(());
         }
-        let message = "Partitions cannot go to other brokers yet: this one is alone.";
+        let message = "Partitions cannot be reassigned to other brokers, because this broker is the only one.";
         Err(Refused::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message))
     }
 }

@@ -1,4 +1,5 @@
-//! AlterUserScramCredentials: users' passwords, of which only what proves them is kept. Kept for whoever asks for them.
+//! AlterUserScramCredentials: adds and removes SCRAM credentials. Only the derived keys are stored, never the
+//! password.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -32,7 +33,7 @@ impl Controller {
         let mut outcomes: BTreeMap<&str, Result<MetadataRecord, Refused>> = BTreeMap::new();
         let mut say = |user, outcome: Result<MetadataRecord, Refused>| match outcomes.entry(user) {
             Entry::Vacant(place) => _ = place.insert(outcome),
-            // Kafka: what was refused before stays refused for its own reason.
+            // Kafka: a user that was already rejected keeps its first error.
             Entry::Occupied(mut earlier) => {
                 if earlier.get().is_ok() {
                     let message = "A user credential cannot be altered twice in the same request";
@@ -107,7 +108,7 @@ fn check_user(name: &str, mechanism: i8) -> Result<(), Refused> {
 /// RFC 5802, section 3: StoredKey and ServerKey of a salted password.
 fn keys<M: Mac + KeyInit, D: Digest>(salted_password: &[u8]) -> (Bytes, Bytes) {
     let keyed = |message: &[u8]| {
-        let mut mac = <M as KeyInit>::new_from_slice(salted_password).expect("a key may have any length");
+        let mut mac = <M as KeyInit>::new_from_slice(salted_password).expect("HMAC accepts a key of any length");
         mac.update(message);
         mac.finalize().into_bytes()
     };

@@ -1,5 +1,5 @@
-//! AssignReplicasToDirs: a broker says in which of its data directories its replicas lie.
-//! Who leads follows from it: a directory that is not registered is lost.
+//! AssignReplicasToDirs: a broker reports the log directory of each replica. This can change the leader,
+//! because a replica in an unregistered directory is offline.
 
 use std::collections::HashSet;
 
@@ -51,7 +51,7 @@ impl Controller {
         Decision { records, reply: AssignReplicasToDirsResponse { directories, ..Default::default() } }
     }
 
-    /// The change that says so; none if it is said already.
+    /// The change that records the assignment, or `None` if nothing changes.
     fn relocate(
         &self,
         broker: i32,

@@ -1,4 +1,4 @@
-//! CreateAcls: rules of who may do what with which resources.
+//! CreateAcls: validates and adds ACL bindings.
 
 use std::collections::BTreeSet;
 
@@ -16,12 +16,12 @@ use crate::metadata::{MetadataRecord, NETWORKS_SINCE};
 #[derive(Clone, Debug)]
 pub struct CreateAcls {
     pub request: CreateAclsRequest,
-    /// Fresh random ones, one for each.
+    /// A new random id for each creation.
     pub ids: Vec<Uuid>,
 }
 
 impl Controller {
-    /// What is there already is not made again, which is no error.
+    /// An ACL that already exists is skipped without an error.
     pub fn create_acls(&self, asked: &CreateAcls) -> Decision<MetadataRecord, CreateAclsResponse> {
         let (mut records, mut results) = (Vec::new(), Vec::new());
         let mut seen = BTreeSet::new();
@@ -107,7 +107,7 @@ fn record(asked: &AclCreation, id: Uuid) -> AccessControlEntryRecord {
     }
 }
 
-/// All that tells one ACL from another.
+/// The fields that distinguish one ACL from another.
 fn identity(asked: &AclCreation) -> ([i8; 4], [&str; 3]) {
     let codes = [asked.resource_type, asked.resource_pattern_type, asked.operation, asked.permission_type];
     (codes, [&asked.resource_name, &asked.principal, &asked.host])
@@ -115,7 +115,7 @@ fn identity(asked: &AclCreation) -> ([i8; 4], [&str; 3]) {
 
 fn result(refused: Option<Refused>) -> AclCreationResult {
     match refused {
-        // Kafka: an empty text where all is well, and not null.
+        // Kafka: on success the message is empty, not null.
         None => AclCreationResult::default(),
         Some(Refused { code, message }) => AclCreationResult { error_code: code.0, error_message: message },
     }

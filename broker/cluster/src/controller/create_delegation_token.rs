@@ -1,4 +1,4 @@
-//! CreateDelegationToken: somebody gets a token, to log in with instead of a password.
+//! CreateDelegationToken: issues a token that a client can authenticate with instead of a password.
 
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
@@ -9,21 +9,21 @@ use crate::access::Principal;
 use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
 
-/// Whoever may ask for it was looked at before.
+/// The request must already be authorized.
 #[derive(Clone, Debug)]
 pub struct CreateDelegationToken {
     pub owner: Principal,
     pub requester: Principal,
     pub renewers: Vec<Principal>,
-    /// Fresh and random.
+    /// A new random token id.
     pub id: Uuid,
     pub now_ms: i64,
-    /// How long it can live if it is renewed, and how long if it is not.
+    /// The maximum lifetime with renewals. `lifetime_ms` is the lifetime without them.
     pub max_lifetime_ms: i64,
     pub lifetime_ms: i64,
 }
 
-/// Kafka 3.6: older clusters cannot keep tokens in their metadata.
+/// The metadata version (Kafka 3.6) that introduced delegation token records.
 const TOKENS_SINCE: i16 = 14;
 
 impl Controller {

@@ -1,4 +1,4 @@
-//! CreatePartitions: topics grow, and never shrink.
+//! CreatePartitions: increases the partition count of topics.
 
 use std::collections::BTreeSet;
 
@@ -12,11 +12,11 @@ use crate::machine::Decision;
 use crate::metadata::{MetadataRecord, Topic};
 use crate::quota::Mutations;
 
-/// Topics that are to grow, some of which may be refused.
+/// The topics to extend. Each succeeds or fails on its own.
 #[derive(Clone, Debug)]
 pub struct CreatePartitions {
     pub request: CreatePartitionsRequest,
-    /// Any number; it decides which brokers get which partitions.
+    /// The seed for replica placement.
     pub random: u64,
 }
 
@@ -79,7 +79,7 @@ impl Controller {
                 ));
             }
         };
-        // Kafka answers an unknown server error here, and without a word.
+        // Kafka returns UNKNOWN_SERVER_ERROR without a message here.
         if additional > room {
             return Err(Refused::new(ErrorCode::POLICY_VIOLATION, TOO_MANY_RECORDS));
         }

@@ -1,4 +1,4 @@
-//! CreateTopics: names, configurations, counts and manual assignments are checked, replicas are placed.
+//! CreateTopics: validates names, configs, counts and manual assignments, and places replicas.
 
 use std::collections::BTreeSet;
 
@@ -19,17 +19,17 @@ use crate::quota::Mutations;
 use crate::setting::Value;
 use crate::topic_settings::{self, TOPIC_SETTINGS};
 
-/// New topics, some of which may be refused.
+/// The topics to create. Each succeeds or fails on its own.
 #[derive(Clone, Debug)]
 pub struct CreateTopics {
     pub request: CreateTopicsRequest,
     /// Fresh random ids, one for each topic of the request.
     pub topic_ids: Vec<Uuid>,
-    /// Any number; it decides which brokers get which partitions.
+    /// The seed for replica placement.
     pub random: u64,
 }
 
-/// A topic that can be created.
+/// The records and the result for a topic that passed validation.
 struct Created {
     records: Vec<MetadataRecord>,
     result: CreatableTopicResult,
@@ -39,7 +39,7 @@ struct Created {
 type Assignments = Vec<Vec<i32>>;
 
 impl CreateTopics {
-    /// Topics with the defaults of the cluster: what asking for unknown topics creates.
+    /// A request with the cluster's defaults, as used for automatic topic creation.
     pub fn with_defaults(names: Vec<String>, topic_ids: Vec<Uuid>, random: u64) -> Self {
         let topic = |name| CreatableTopic {
             name,
@@ -59,8 +59,8 @@ impl Controller {
         mutations: &mut Mutations,
     ) -> Decision<MetadataRecord, CreateTopicsResponse> {
         let CreateTopics { request, topic_ids, random } = command;
-        assert!(topic_ids.len() >= request.topics.len(), "an id for each topic");
-        // Kafka: a deadline that has passed is one before anything is looked at.
+        assert!(topic_ids.len() >= request.topics.len(), "each topic needs an id");
+        // Kafka: an expired deadline is reported before any validation.
         if request.timeout_ms <= 0 {
             return all_refused(request, &Refused::plain(ErrorCode::REQUEST_TIMED_OUT));
         }
@@ -151,7 +151,7 @@ impl Controller {
             return Err(Refused::new(ErrorCode::INVALID_TOPIC_EXCEPTION, reason));
         }
         if is_name_of_files(name) {
-            let message = format!("Topic name is invalid: files of the broker have the name '{name}'");
+            let message = format!("Topic name is invalid: '{name}' is reserved for files of the broker");
             return Err(Refused::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
         }
         if let Some(unified) = unified(name)
@@ -163,7 +163,7 @@ impl Controller {
         Ok(())
     }
 
-    /// What the topic sets, once all of it is known to be good.
+    /// Validates the topic's configs and returns them.
     fn check_configs(&self, topic: &CreatableTopic) -> Result<Overrides, Refused> {
         let refused = |message: String| Err(Refused::new(ErrorCode::INVALID_CONFIG, message));
         let nulls: Vec<&str> =
@@ -171,20 +171,20 @@ impl Controller {
         if !nulls.is_empty() {
             return refused(format!("Null value not supported for topic configs: {}", nulls.join(",")));
         }
-        // Order: before anything is collected, so that only settings that there are take room.
+        // Order: check names before collecting values, so that unknown settings use no memory.
         if let Some(unknown) = topic.configs.iter().find(|it| topic_settings::find(&it.name).is_none()) {
             return refused(format!("Unknown topic config name: {}", unknown.name));
         }
-        // Kafka: of a setting given twice the last counts.
+        // Kafka: if a setting is repeated, the last value wins.
         let mut overrides = Overrides::default();
         for config in &topic.configs {
-            overrides.set(&config.name, config.value.as_deref().expect("nulls were refused"));
+            overrides.set(&config.name, config.value.as_deref().expect("null values were rejected above"));
         }
         self.check_overrides(&overrides)?;
         Ok(overrides)
     }
 
-    /// Whether a topic may have these settings.
+    /// Validates a topic's config overrides.
     pub(super) fn check_overrides(&self, overrides: &Overrides) -> Result<(), Refused> {
         let refused = |message: String| Err(Refused::new(ErrorCode::INVALID_CONFIG, message));
         if let Some((unknown, _)) = overrides.iter().find(|(name, _)| topic_settings::find(name).is_none()) {
@@ -200,11 +200,11 @@ impl Controller {
         self.check_together(overrides)
     }
 
-    /// What no setting alone can get wrong.
+    /// Checks the constraints that involve several settings.
     fn check_together(&self, overrides: &Overrides) -> Result<(), Refused> {
         let layers = self.layers(overrides);
         let value = |name: &str| -> Option<Value> {
-            let topic = topic_settings::find(name).expect("in the table");
+            let topic = topic_settings::find(name).expect("the setting is in TOPIC_SETTINGS");
             topic.setting.parse(&layers.resolve(topic).0?).ok()
         };
         let lag = |name: &str| value(name).and_then(|value| value.as_i64());
@@ -255,7 +255,7 @@ impl Controller {
         })
     }
 
-    /// Replicas of new partitions, each with one that can lead.
+    /// Places the replicas of new partitions, each with at least one that can lead.
     pub(super) fn place(&self, count: usize, factor: i16, random: u64) -> Result<Assignments, String> {
         placement::place(self.image.brokers.values(), count, factor, random)
     }
@@ -292,7 +292,7 @@ impl Controller {
         Ok(assignments.into_iter().map(|it| it.broker_ids).collect())
     }
 
-    /// Checks replicas that a client chose for a partition. `factor`: how many the partitions before it have.
+    /// Validates a manual assignment. `factor` is the replica count of the preceding partitions.
     pub(super) fn check_replicas(
         &self,
         partition: i32,
@@ -333,14 +333,14 @@ impl Controller {
         Ok(())
     }
 
-    /// Every setting of a new topic and where it comes from, by name.
+    /// Every config of a new topic with its source, sorted by name.
     fn effective_configs(&self, overrides: &Overrides) -> Vec<CreatableTopicConfigs> {
         let layers = self.layers(overrides);
         let mut configs: Vec<CreatableTopicConfigs> = TOPIC_SETTINGS
             .iter()
             .filter_map(|topic| {
                 let (value, source) = layers.resolve(topic);
-                // Kafka: the text as it was given.
+                // Kafka: returns the value as it was written, not normalized.
                 let value = value.map(std::borrow::Cow::into_owned);
                 (!topic.is_internal || value.is_some()).then(|| CreatableTopicConfigs {
                     name: topic.setting.name.to_owned(),
@@ -356,8 +356,8 @@ impl Controller {
     }
 }
 
-/// The topics to create with their places in the request, and answers for those that are named twice or are not for
-/// clients.
+/// Returns the topics to create with their indexes in the request, and error results for duplicate or
+/// reserved names.
 fn split(request: &CreateTopicsRequest) -> (Vec<(usize, &CreatableTopic)>, Vec<CreatableTopicResult>) {
     let mut names = BTreeSet::new();
     let mut twice = BTreeSet::new();
@@ -379,7 +379,7 @@ fn split(request: &CreateTopicsRequest) -> (Vec<(usize, &CreatableTopic)>, Vec<C
     (once, odd)
 }
 
-/// One record for each setting, with what was said of it last.
+/// One record per setting, with its last value in the request.
 fn config_records(topic: &CreatableTopic) -> Vec<MetadataRecord> {
     let mut seen = BTreeSet::new();
     let last = topic.configs.iter().rev().filter(|config| seen.insert(config.name.as_str()));

@@ -1,4 +1,4 @@
-//! DeleteAcls: all rules that filters choose.
+//! DeleteAcls: removes the ACLs that match the filters.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
 
 impl Controller {
-    /// Each filter is answered with all that it chooses, if another has chosen it, too.
+    /// Each filter's result lists all its matches, including those that another filter also matched.
     pub fn delete_acls(&self, asked: DeleteAclsRequest) -> Decision<MetadataRecord, DeleteAclsResponse> {
         let mut gone = BTreeSet::new();
         let filter_results = asked.filters.into_iter().map(|filter| {

@@ -13,11 +13,11 @@ use crate::machine::Decision;
 use crate::metadata::{MetadataRecord, Topic};
 use crate::quota::Mutations;
 
-/// Topics to delete, some of which may be refused.
+/// The topics to delete. Each succeeds or fails on its own.
 #[derive(Clone, Debug)]
 pub struct DeleteTopics {
     pub request: DeleteTopicsRequest,
-    /// The version of the request: old ones know no error for topics that must not be deleted.
+    /// The request version. Versions below 3 lack TOPIC_DELETION_DISABLED.
     pub version: i16,
 }
 
@@ -65,7 +65,7 @@ impl Controller {
                     });
                 }
                 Verdict::Refuse(state, refused) => {
-                    // Kafka: what is refused for being there twice is answered once.
+                    // Kafka: a duplicate name or id gets only one result.
                     if !is_set(&state) || answered.insert((state.name.clone(), state.topic_id)) {
                         responses.push(refusal(&state, refused));
                     }
@@ -109,7 +109,7 @@ enum Verdict<'a> {
     Refuse(DeleteTopicState, Refused),
 }
 
-/// Names and ids that are given more than once, and ids given by name too.
+/// Names and ids that appear more than once, and topics given by both name and id.
 struct Odd {
     names_twice: BTreeSet<String>,
     ids_twice: BTreeSet<Uuid>,
@@ -138,7 +138,7 @@ impl Odd {
     }
 }
 
-/// What is to be deleted, whatever the version of the request.
+/// The topics to delete, in the same form for all request versions.
 fn wanted(request: &DeleteTopicsRequest) -> Vec<DeleteTopicState> {
     let by_name = |name: &String| DeleteTopicState { name: Some(name.clone()), topic_id: Uuid::ZERO };
     request.topic_names.iter().map(by_name).chain(request.topics.iter().cloned()).collect()

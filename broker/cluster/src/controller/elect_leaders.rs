@@ -1,5 +1,4 @@
-//! ElectLeaders: partitions go back to the replica that was named first, or get one that may lack records where nobody else is
-//! left.
+//! ElectLeaders: preferred and unclean leader elections.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
@@ -10,12 +9,12 @@ use crate::machine::Decision;
 use crate::metadata::topics::LeaderRecovery;
 use crate::metadata::{MetadataRecord, NO_LEADER, Partition, Topic};
 
-/// Which leader is wanted.
+/// The election type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Election {
-    /// The first replica, if it is in sync.
+    /// Elects the first replica, if it is in the ISR.
     Preferred,
-    /// Anybody, if there is none.
+    /// Elects any live replica, if the partition has no leader.
     Unclean,
 }
 
@@ -54,7 +53,7 @@ impl Controller {
                 .map(|topic| {
                     let results =
                         topic.partitions().iter().map(|partition| elected(&topic.name, partition.index));
-                    // Kafka: of all partitions those are left out that have the leader that was wanted.
+                    // Kafka: a request for all partitions omits those that need no election.
                     let is_told = |it: &PartitionResult| it.error_code != ErrorCode::ELECTION_NOT_NEEDED.0;
                     ReplicaElectionResult {
                         topic: topic.name.to_string(),
@@ -104,7 +103,7 @@ impl Controller {
         if partition.isr.contains(&preferred) && self.may_lead(partition, preferred) {
             return Some(PartitionChangeRecord { leader: preferred, ..change_of(topic, partition) });
         }
-        // Kafka: who asks for the first replica takes another one where there is no leader at all.
+        // Kafka: a preferred election accepts another eligible replica if the partition has no leader.
         let is_missing = partition.leader == NO_LEADER;
         is_missing.then(|| self.elect(topic, partition, None, |id| self.may_lead(partition, id))).flatten()
     }

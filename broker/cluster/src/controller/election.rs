@@ -1,4 +1,4 @@
-//! Who leads a partition: decided whenever a replica is lost or found.
+//! Leader election, run whenever a replica goes offline or comes back.
 
 use protocol::messages::PartitionChangeRecord;
 
@@ -8,8 +8,8 @@ use crate::metadata::topics::NO_LEADER_CHANGE;
 use crate::metadata::{NO_LEADER, Partition, Topic};
 
 impl Controller {
-    /// The change after which the partition has a leader, if one of its replicas may lead. The leader stays if it may. Who is
-    /// `gone` is in sync no more. None: nothing changes.
+    /// Returns the change that gives the partition a leader, if any replica may lead. The current leader is
+    /// kept if possible. `removed` leaves the ISR. Returns `None` if nothing changes.
     pub(super) fn elect(
         &self,
         topic: &Topic,
@@ -21,11 +21,12 @@ impl Controller {
         let mut isr: Vec<i32> = partition.isr.iter().copied().filter(|id| Some(*id) != gone).collect();
         let mut elr = Vec::new();
         if isr.len() < self.min_insync_replicas(topic, partition) {
-            // Whoever leaves now has all that will be acknowledged until there are enough again.
+            // A replica that leaves now stays eligible, because nothing more is acknowledged until the ISR
+            // reaches its minimum again.
             let left = partition.isr.iter().filter(|id| has_eligible && !isr.contains(id));
             elr = partition.elr().iter().chain(left).copied().collect();
         }
-        // Kafka: if nobody is known to have everything, the last leader has most.
+        // Kafka: if the ISR and ELR are empty, fall back to the last leader, which has the most records.
         let last_leader = Some(partition.last_known_elr()).filter(|last| last.len() == 1).unwrap_or_default();
         let eligible = [&isr[..], &elr, last_leader].into_iter().find(|set| !set.is_empty());
         let is_eligible = |id: i32| eligible.is_some_and(|set| set.contains(&id));
@@ -35,10 +36,10 @@ impl Controller {
             isr = vec![leader];
             elr.retain(|id| *id != leader);
         } else if isr.is_empty() && !has_eligible {
-            // Kafka: the last one stays in sync, or nobody could ever lead again.
+            // Kafka: the last replica stays in the ISR; otherwise no leader could ever be elected.
             isr = partition.isr.to_vec();
         }
-        // Kafka: is one replica, the last leader.
+        // Kafka: the last known ELR holds one replica, the last leader.
         let last_known_elr = match leader {
             Some(_) => Vec::new(),
             None if isr.is_empty() && partition.leader != NO_LEADER => vec![partition.leader],
@@ -56,13 +57,13 @@ impl Controller {
         (change != change_of(topic, partition)).then_some(change)
     }
 
-    /// min.insync.replicas, of a partition that may have fewer.
+    /// min.insync.replicas, capped at the partition's replica count.
     fn min_insync_replicas(&self, topic: &Topic, partition: &Partition) -> usize {
         let config = self.image.topic_config(&topic.name, self.settings.node_id, &self.settings.statics);
         usize::try_from(config.min_insync_replicas).unwrap_or(1).min(partition.replicas.len())
     }
 
-    /// Whether a broker is active and has the partition in a directory that is there.
+    /// Whether a broker is active and its replica is in an online directory.
     pub(super) fn may_lead(&self, partition: &Partition, broker: i32) -> bool {
         let broker = self.image.brokers.get(&broker);
         broker.is_some_and(|broker| broker.is_active() && broker.has_replica(partition))
@@ -79,7 +80,8 @@ mod tests {
     use crate::metadata::features::FEATURES;
     use crate::metadata::{MetadataRecord, Overrides, bootstrap};
 
-    /// Apache Kafka leaves such a partition when it was killed, and then started without the directory.
+    /// Apache Kafka leaves a partition in this state when it is killed and then restarted without the
+    /// directory.
     #[test]
     fn the_last_leader_leads_if_nobody_is_eligible() {
         let settings = Settings {

@@ -1,24 +1,25 @@
-//! Which brokers get a new partition's replicas.
+//! Replica placement for new partitions.
 //!
-//! Racks take turns, brokers of a rack take turns, and the order of both is random, so that leaders are spread evenly
-//! and two brokers do not share all of their partitions. A fenced broker may follow but not lead.
+//! Placement is round-robin over racks and over the brokers of a rack, both in random order, so that leaders
+//! are spread evenly and no two brokers share all their partitions. A fenced broker may be a follower but not
+//! the leader.
 
 use crate::metadata::Broker;
 
-/// Brokers of one rack, each kind in its turn.
+/// The brokers of one rack, in round-robin order.
 struct Rack {
     usable: Vec<i32>,
     fenced: Vec<i32>,
 }
 
-/// Replicas for `count` partitions, preferred leader first. `Err` says why not, in Kafka's words.
+/// Returns replicas for `count` partitions, preferred leader first, or Kafka's error message.
 pub(super) fn place<'a>(
     brokers: impl Iterator<Item = &'a Broker>,
     count: usize,
     replication_factor: i16,
     random: u64,
 ) -> Result<Vec<Vec<i32>>, String> {
-    // A broker on its way out gets nothing, nor does one whose directories are all cordoned.
+    // Skip brokers in controlled shutdown and those whose directories are all cordoned.
     let candidates: Vec<&Broker> =
         brokers.filter(|it| !it.is_in_controlled_shutdown && it.has_uncordoned_dir()).collect();
     let Some(wanted) = usize::try_from(replication_factor).ok().filter(|&wanted| wanted > 0) else {
@@ -61,7 +62,7 @@ fn racks(candidates: &[&Broker], dice: &mut Dice) -> Vec<Rack> {
         .collect()
 }
 
-/// Every broker that can lead, with its rack: rack after rack, a broker of each at a time.
+/// Every broker that can lead, with its rack index, interleaved by rack.
 fn leaders(racks: &[Rack]) -> Vec<(usize, i32)> {
     let longest = racks.iter().map(|rack| rack.usable.len()).max().unwrap_or(0);
     let turn = |at: usize| {
@@ -70,8 +71,8 @@ fn leaders(racks: &[Rack]) -> Vec<(usize, i32)> {
     (0..longest).flat_map(turn).collect()
 }
 
-/// The replicas of the partition at `at`: its leader, then one broker of each following rack until there are enough.
-/// Where a rack's turn of brokers begins moves with every round, so that a leader's followers change.
+/// The replicas of the partition at index `at`: its leader, then one broker from each following rack until
+/// there are enough. The starting broker within a rack shifts every round, so that a leader's followers vary.
 fn replicas(racks: &[Rack], leaders: &[(usize, i32)], at: usize, wanted: usize) -> Vec<i32> {
     let (home, leader) = leaders[at % leaders.len()];
     let round = at / leaders.len() + at % leaders.len();
@@ -90,7 +91,7 @@ fn replicas(racks: &[Rack], leaders: &[(usize, i32)], at: usize, wanted: usize) 
     replicas
 }
 
-/// Random numbers of one seed: splitmix64.
+/// A seeded random number generator (splitmix64).
 struct Dice(u64);
 
 impl Dice {
@@ -100,7 +101,7 @@ impl Dice {
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         mixed ^= mixed >> 31;
-        // The bias is far below what anybody could see with so few brokers.
+        // The modulo bias is negligible for so few brokers.
         (mixed % bound as u64) as usize
     }
 

@@ -1,7 +1,7 @@
-//! BrokerRegistration: a broker introduces an incarnation of itself and gets an epoch. It starts fenced.
+//! BrokerRegistration: registers a broker's incarnation and assigns its epoch. The broker starts fenced.
 //!
-//! Left out: Kafka takes a broker that did not shut down cleanly out of the sets it may have lost records of. Ours
-//! acknowledges nothing that it could lose, so every shutdown counts as clean.
+//! Unlike Kafka, this does not remove a broker from the ISR and ELR after an unclean shutdown. Millstream
+//! acknowledges only durable records, so every shutdown counts as clean.
 
 use std::collections::BTreeSet;
 
@@ -16,13 +16,13 @@ use crate::metadata::features::METADATA_VERSION;
 use crate::metadata::topics::directory;
 use crate::metadata::{Broker, MetadataRecord, SecurityProtocol};
 
-/// A broker starts.
+/// The registration of a starting broker.
 #[derive(Clone, Debug)]
 pub struct RegisterBroker {
     pub request: BrokerRegistrationRequest,
-    /// The offset that the next record of the log will have: the broker's epoch.
+    /// The offset of the next metadata record, which becomes the broker's epoch.
     pub epoch: i64,
-    /// The registered incarnation was heard of lately. A broker's id is not taken over from the living.
+    /// The registered incarnation sent a heartbeat recently. A live broker's id cannot be taken over.
     pub session_is_valid: bool,
 }
 
@@ -41,7 +41,7 @@ impl Controller {
             Some(broker) if is_same => broker.epoch,
             _ => command.epoch,
         };
-        // Kafka: one that amends its own registration stays as fenced as it is.
+        // Kafka: a broker that amends its own registration keeps its fenced state.
         let is_fenced = !is_same || existing.is_none_or(|broker| broker.is_fenced);
         let record = MetadataRecord::RegisterBroker(registration(request, epoch, is_fenced));
         Decision { records: vec![record], reply: Ok(epoch) }
@@ -89,7 +89,7 @@ impl Controller {
         Ok(())
     }
 
-    /// The broker must be able to run with everything that is finalised.
+    /// The broker must support every finalized feature level.
     fn check_features(&self, request: &BrokerRegistrationRequest) -> Result<(), Refused> {
         if !request.features.iter().any(|feature| feature.name == METADATA_VERSION) {
             let message = "Request features do not contain 'metadata.version'";

@@ -1,4 +1,4 @@
-//! RenewDelegationToken and ExpireDelegationToken: a token ends later, sooner or now.
+//! RenewDelegationToken and ExpireDelegationToken: change a token's expiry time or remove the token.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::{DelegationTokenRecord, RemoveDelegationTokenRecord};
@@ -13,12 +13,12 @@ pub struct RenewDelegationToken {
     pub id: String,
     pub by: Principal,
     pub now_ms: i64,
-    /// How long it lasts from now on; negative: it is over.
+    /// The new lifetime, counted from now. A negative value expires the token immediately.
     pub lifetime_ms: i64,
 }
 
 impl Controller {
-    /// When it ends now.
+    /// Replies with the token's new expiry time.
     pub fn renew_delegation_token(
         &self,
         it: &RenewDelegationToken,
@@ -29,7 +29,7 @@ impl Controller {
         };
         if it.lifetime_ms < 0 {
             let gone = RemoveDelegationTokenRecord { token_id: it.id.clone() };
-            // Kafka: it answers with what it was asked.
+            // Kafka: replies with the requested negative value.
             let records = vec![MetadataRecord::RemoveDelegationToken(gone)];
             return Decision { records, reply: Ok(it.lifetime_ms) };
         }
@@ -48,7 +48,7 @@ impl Controller {
         if may { Ok(token) } else { Err(ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH) }
     }
 
-    /// Forgets the tokens that ended before a time.
+    /// Removes the tokens that expired before `now_ms`.
     pub fn remove_expired_tokens(&self, now_ms: i64) -> Decision<MetadataRecord, ()> {
         let tokens = self.image.security.tokens.values();
         let expired = tokens.filter(|it| it.max_timestamp.min(it.expiration_timestamp) < now_ms);

@@ -1,4 +1,4 @@
-//! Which of a broker's data directories gets a new replica: the one where the fewest lie.
+//! Chooses the log directory of a new replica: the broker's directory with the fewest replicas.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use protocol::ids::Uuid;
 use crate::metadata::Image;
 use crate::metadata::topics::directory;
 
-/// The directories of all brokers, with what one command adds to them.
+/// Replica counts per directory, including those that the current command adds.
 pub(super) struct Spread<'a> {
     image: &'a Image,
     added: BTreeMap<Uuid, usize>,
@@ -18,8 +18,8 @@ impl<'a> Spread<'a> {
         Self { image, added: BTreeMap::new() }
     }
 
-    /// Where a broker's next replica goes.
-    // Kafka: leaves the choice among several to the broker, and takes what it is told.
+    /// Chooses the directory for a broker's next replica.
+    // Kafka: lets a broker with several directories choose, and records its choice.
     pub(super) fn next(&mut self, broker: i32) -> Uuid {
         let Some(broker) = self.image.brokers.get(&broker) else { return directory::MIGRATING };
         let cordoned = broker.cordoned_log_dirs.as_deref().unwrap_or_default();

@@ -1,4 +1,5 @@
-//! A leader has fewer records than somebody may have read: it goes on in a new epoch, so that clients notice.
+//! Bumps the leader epoch after a leader has lost records that clients may have read, so that they detect the
+//! truncation.
 
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
@@ -8,7 +9,7 @@ use super::{Controller, Refused, change_of, refuse};
 use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
 
-/// The leader of a partition asks for a new epoch of it.
+/// A leader's request for a new epoch of its partition.
 #[derive(Clone, Copy, Debug)]
 pub struct StartLeaderEpoch {
     pub broker_id: i32,

@@ -1,4 +1,5 @@
-//! BrokerHeartbeat's list of offline directories: a broker has lost some while it runs. Whoever can leads in its place.
+//! Handles BrokerHeartbeat's offline directories: unregisters them and elects new leaders for their
+//! partitions.
 
 use protocol::ids::Uuid;
 use protocol::messages::BrokerRegistrationChangeRecord;
@@ -7,7 +8,7 @@ use super::{Controller, Refused, refuse};
 use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
 
-/// A broker cannot use some of its data directories any more, until it starts again.
+/// A broker's report of log directories that are unusable until it restarts.
 #[derive(Clone, Debug)]
 pub struct TakeDirsOffline {
     pub broker_id: i32,

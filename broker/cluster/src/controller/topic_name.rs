@@ -1,25 +1,25 @@
-//! Names that topics may have.
+//! Topic name validation.
 
 use std::borrow::Cow;
 
 const NAME_CHARS_MAX: usize = 249;
 
-/// Kafka's own topics, which are not for clients to write to.
+/// Kafka's internal topics, which clients may not write to.
 const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
-/// The metadata log. Not a topic like others: nobody creates, deletes or lists it.
+/// The metadata log. Unlike a topic, it cannot be created, deleted or listed.
 pub(super) const CLUSTER_METADATA: &str = "__cluster_metadata";
 
 pub fn is_internal_topic(name: &str) -> bool {
     INTERNAL.contains(&name)
 }
 
-/// What is wrong with a topic's name, in Kafka's words; `None` if it may be used.
+/// Returns Kafka's error message for an invalid topic name, or `None` for a valid one.
 pub fn invalid_topic_name(name: &str) -> Option<String> {
     let is_allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
     let reason = match name {
         "" => "the empty string is not allowed".to_owned(),
         "." | ".." => format!("'{name}' is not allowed"),
-        // Kafka: counts UTF-16 units; for all names that could be allowed that is the same.
+        // Kafka: counts UTF-16 units, which equals the byte count for every valid name.
         _ if name.encode_utf16().count() > NAME_CHARS_MAX => {
             format!("the length of '{name}' is longer than the max allowed length {NAME_CHARS_MAX}")
         }
@@ -31,7 +31,7 @@ pub fn invalid_topic_name(name: &str) -> Option<String> {
     Some(format!("Topic name is invalid: {reason}"))
 }
 
-/// Whether folders of partitions would be called as files of the broker are, which lie beside them.
+/// Whether the topic's partition directories would collide with the broker's own files in the log directory.
 pub(super) fn is_name_of_files(name: &str) -> bool {
     let core = name.strip_prefix("millstream-commit-");
     name == "millstream-catalogue"

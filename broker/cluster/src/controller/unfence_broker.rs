@@ -1,5 +1,5 @@
-//! A registered broker is ready: it may lead, and partitions without a leader get one. What it has in a directory that it did
-//! not register is lost until it does.
+//! Unfences a registered broker and elects leaders for leaderless partitions. Its replicas in unregistered
+//! directories stay offline.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::{BrokerRegistrationChangeRecord, PartitionChangeRecord};
@@ -8,13 +8,13 @@ use super::{Controller, Refused, change_of, refuse};
 use crate::machine::Decision;
 use crate::metadata::{MetadataRecord, NO_LEADER, Partition};
 
-/// A broker has everything that the metadata says it has.
+/// A broker's report that it has caught up with the metadata and is ready.
 #[derive(Clone, Copy, Debug)]
 pub struct UnfenceBroker {
     pub broker_id: i32,
     pub broker_epoch: i64,
-    /// Start a new leader epoch wherever the broker leads already: after a stop that may have cost records that somebody
-    /// saw, so that clients notice.
+    /// Bump the leader epoch of the partitions that the broker already leads. Set after a stop that may have
+    /// lost visible records, so that clients detect the truncation.
     pub new_leader_epochs: bool,
 }
 

@@ -1,4 +1,4 @@
-//! UnregisterBroker: a broker that will not come back is forgotten. What it had is somebody else's, or nobody's.
+//! UnregisterBroker: permanently removes a broker. Its partitions get another leader, or none.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::UnregisterBrokerRecord;
@@ -13,9 +13,9 @@ impl Controller {
             let message = format!("Broker ID {broker_id} is not currently registered");
             return refuse(Refused::new(ErrorCode::BROKER_ID_NOT_REGISTERED, message));
         };
-        // Kafka takes this, and the broker serves nothing until it is started again.
+        // Kafka accepts this, and the broker then serves nothing until it is restarted.
         if broker_id == self.settings.node_id {
-            let message = format!("Broker {broker_id} is running. Stop it, and ask one that stays.");
+            let message = format!("Broker {broker_id} is running. Stop it, then send the request to another broker.");
             return refuse(Refused::new(ErrorCode::INVALID_REQUEST, message));
         }
         let mut records = Vec::new();

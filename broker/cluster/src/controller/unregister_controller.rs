@@ -1,4 +1,4 @@
-//! UnregisterController: a controller that will not come back is forgotten.
+//! UnregisterController: permanently removes a controller's registration.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::UnregisterControllerRecord;
@@ -15,12 +15,12 @@ impl Controller {
             return refuse(Refused::new(ErrorCode::CONTROLLER_ID_NOT_REGISTERED, message));
         }
         if id == self.settings.node_id {
-            let message = format!("Controller {id} is running. Stop it, and ask one that stays.");
+            let message = format!("Controller {id} is running. Stop it, then send the request to another node.");
             return refuse(Refused::new(ErrorCode::INVALID_REQUEST, message));
         }
         if self.image.metadata_version() < CONTROLLERS_GO_SINCE {
             let message =
-                "The current metadata.version cannot say that a controller is gone: raise it first.";
+                "The current metadata.version does not support unregistering a controller; upgrade it first.";
             return refuse(Refused::new(ErrorCode::UNSUPPORTED_VERSION, message));
         }
         let record = UnregisterControllerRecord { controller_id: id };

@@ -1,4 +1,5 @@
-//! UpdateFeatures: features are raised to what every node can run with, or lowered where nothing that was said is lost by it.
+//! UpdateFeatures: upgrades features to levels that every node supports, or downgrades them if no metadata is
+//! lost.
 
 use std::collections::BTreeMap;
 
@@ -15,15 +16,15 @@ use crate::metadata::features::{
 use crate::metadata::metadata_version::{ELIGIBLE_LEADERS_SINCE, is_lossless};
 use crate::metadata::{MetadataRecord, ResourceKind};
 
-/// Features are to have other levels: all of them, or none.
+/// Feature level updates, applied all or nothing.
 #[derive(Clone, Debug)]
 pub struct UpdateFeatures {
     pub request: UpdateFeaturesRequest,
-    /// The quorum's own rules, which are no record of the metadata.
+    /// The current kraft.version, which is not stored in a metadata record.
     pub kraft_version: i16,
 }
 
-// In which direction a level is to go, as Kafka numbers it.
+// Kafka's upgrade type codes.
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
@@ -35,7 +36,7 @@ impl Controller {
         &self,
         command: &UpdateFeatures,
     ) -> Decision<MetadataRecord, UpdateFeaturesResponse> {
-        // Kafka: a feature that is named twice gets what is said last.
+        // Kafka: if a feature is repeated, the last update wins.
         let wanted: BTreeMap<&str, &FeatureUpdateKey> =
             command.request.feature_updates.iter().map(|it| (it.feature.as_str(), it)).collect();
         let metadata_version =
@@ -56,7 +57,7 @@ impl Controller {
         }
         let result = |it: &FeatureUpdateKey| UpdatableFeatureResult {
             feature: it.feature.clone(),
-            // Kafka says so where there is none.
+            // Kafka sends this message on success.
             error_message: Some("NONE".to_owned()),
             ..UpdatableFeatureResult::default()
         };
@@ -64,7 +65,7 @@ impl Controller {
         Decision { records, reply: UpdateFeaturesResponse { results, ..UpdateFeaturesResponse::default() } }
     }
 
-    /// The record that says it, or why it cannot be.
+    /// Returns the record for one update, or the reason why it is invalid.
     fn updated(
         &self,
         update: &FeatureUpdateKey,
@@ -110,7 +111,7 @@ impl Controller {
             name if name == KRAFT_VERSION.name => match level - now {
                 0 => Ok(MetadataRecord::NoOp(NoOpRecord {})),
                 1.. => invalid(
-                    "The voters are those of the configuration; only Apache Kafka can change that."
+                    "The voters are fixed by the configuration; only Apache Kafka can upgrade this feature."
                         .to_owned(),
                 ),
                 _ => invalid("Can't downgrade the version of this feature.".to_owned()),
@@ -125,7 +126,8 @@ impl Controller {
         }
     }
 
-    /// Who cannot run with a level, if anybody. Kafka: what somebody has never heard of it knows at level 0.
+    /// Names a node that does not support the level, if any. Kafka: a node supports an unknown feature at
+    /// level 0.
     fn why_unsupported(&self, feature: &str, level: i16) -> Option<String> {
         let reason = |who: String, (min, max): (i16, i16)| match (min..=max).contains(&level) {
             true => None,
@@ -134,7 +136,7 @@ impl Controller {
         };
         let ours = supported().find(|it| it.name == feature).map_or((0, 0), |it| (it.min, it.max));
         let here = reason(format!("Local controller {}", self.settings.node_id), ours);
-        // Brokers of ours register without the quorum's rules.
+        // Millstream brokers register without kraft.version.
         let others = self.image.brokers.values().filter(|_| feature != KRAFT_VERSION.name);
         here.or_else(|| {
             others
@@ -146,7 +148,8 @@ impl Controller {
         })
     }
 
-    /// Kafka: with eligible leaders the number of replicas that must be in sync is the same everywhere.
+    /// Kafka: ELR requires a single cluster-wide min.insync.replicas, so set that and remove per-broker
+    /// values.
     fn min_insync_replicas_in_one_place(&self) -> Vec<MetadataRecord> {
         let record = |broker: &str, value: Option<String>| {
             MetadataRecord::Config(ConfigRecord {

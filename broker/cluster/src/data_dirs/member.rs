@@ -1,8 +1,9 @@
-//! Data directories of a cluster member. Unlike a single node it can fetch what it lacks, but it must never lead
-//! with less than it had.
+//! Data directories of a cluster member. Unlike a single node, a member can replicate what it lacks, but it
+//! must never lead with fewer records than it had.
 //!
-//! The controller elects only replicas that are assigned to a registered directory, and removes a replica from
-//! the ISR when it is assigned to any other. A broker therefore steers its own replicas through the assignment:
+//! The controller elects only replicas that are assigned to a registered directory, and removes a replica
+//! from the ISR when it is assigned to any other. A broker therefore steers its own replicas through the
+//! assignment:
 //!
 //! | Assigned to | The replica in directory `id` |
 //! |--|--|
@@ -28,13 +29,13 @@ pub fn denotes(assigned: Uuid, id: Uuid) -> bool {
     [id, suspended(id), directory::in_repair(id)].contains(&assigned)
 }
 
-/// Whether the controller takes this broker's replica to have every committed record.
+/// Whether the controller assumes that this broker's replica has every committed record.
 pub fn is_eligible(partition: &Partition, node_id: i32) -> bool {
     [&partition.isr, partition.elr(), partition.last_known_elr()].iter().any(|set| set.contains(&node_id))
 }
 
-/// As [`super::metadata_log`], but a missing log is fetched again. The first `log_dirs` directories are those of
-/// `log.dirs`.
+/// As [`super::metadata_log`], but a missing log is fetched again. The first `log_dirs` directories are those
+/// of `log.dirs`.
 pub fn metadata_log(
     dirs: &[DataDir],
     log_dirs: usize,
@@ -56,8 +57,8 @@ pub fn metadata_log(
     super::metadata_log(&dirs, configured)
 }
 
-/// Partition directories on a disk that was absent from the last run, of replicas that are now assigned elsewhere:
-/// they lack what was written since. Indexes as in [`Judgement::unowned`].
+/// Partition directories on a disk that was absent from the last run, whose replicas are now assigned
+/// elsewhere. They lack what was written since. Indexed as in [`DirLayout::unowned`].
 pub fn superseded(dirs: &[DataDir], image: &Image, node_id: i32) -> Vec<(usize, usize)> {
     let registered = image.brokers.get(&node_id).map_or(&[][..], |broker| &broker.log_dirs);
     let stored: BTreeSet<_> = dirs
@@ -66,7 +67,7 @@ pub fn superseded(dirs: &[DataDir], image: &Image, node_id: i32) -> Vec<(usize, 
         .collect();
     let is_elsewhere = |topic: &str, partition: &Partition| {
         let assigned = partition.directory_of(node_id);
-        // In sync, yet not where it is assigned: it was moved by hand, together with the checkpoint files.
+        // In the ISR but not where it is assigned: it was moved by hand, together with the checkpoint files.
         let was_moved = is_eligible(partition, node_id)
             && dirs.iter().any(|dir| dir.id == assigned)
             && !stored.contains(&(assigned, topic, partition.index));
@@ -89,8 +90,8 @@ pub fn superseded(dirs: &[DataDir], image: &Image, node_id: i32) -> Vec<(usize, 
     found
 }
 
-/// As [`super::judge`]. [`superseded`] directories count as unowned. Replicas whose data directory is gone keep
-/// their assignment: see [`replacement`].
+/// As [`super::validate`]. [`superseded`] directories count as unowned. Replicas whose data directory is gone
+/// keep their assignment; see [`replacement`].
 pub fn judge(dirs: &[DataDir], image: &Image, node_id: i32) -> Result<Judgement, String> {
     if let Some(used) = dirs.iter().find(|dir| image.brokers.is_empty() && dir.has_partitions()) {
         return Err(format!(
@@ -125,14 +126,14 @@ fn is_in_repair(image: &Image, partition: &Partition, node_id: i32) -> bool {
     registered.any(|id| partition.directory_of(node_id) == Some(directory::in_repair(*id)))
 }
 
-/// The assignment that recreates a lost replica, empty, in directory `id`. None while there is no leader to copy
-/// from: the lost disk may hold the only copy, and may return.
+/// The assignment that recreates a lost replica, empty, in directory `id`. `None` while there is no leader to
+/// replicate from, because the lost disk may hold the only replica and may return.
 pub fn replacement(partition: &Partition, node_id: i32, id: Uuid) -> Option<Uuid> {
     let has_source = partition.leader != NO_LEADER && partition.leader != node_id;
     has_source.then(|| if is_eligible(partition, node_id) { directory::in_repair(id) } else { id })
 }
 
-/// A data directory that can take a new replica.
+/// A data directory that can hold a new replica.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate {
     pub directory: Uuid,
@@ -141,7 +142,8 @@ pub struct Candidate {
     pub placed: usize,
 }
 
-/// The directory for a new replica: the first with the fewest replicas. A full or cordoned one is the last resort.
+/// The directory for a new replica: the first with the fewest replicas. A full or cordoned one is the last
+/// resort.
 pub fn choose(image: &Image, node_id: i32, candidates: impl Iterator<Item = Candidate>) -> Option<Uuid> {
     let cordoned =
         image.brokers.get(&node_id).and_then(|it| it.cordoned_log_dirs.as_deref()).unwrap_or_default();
@@ -180,7 +182,8 @@ pub fn next_assignment(image: &Image, partition: &Partition, node_id: i32, store
         return delays_leader.then_some(assigned);
     }
     if partition.leader == NO_LEADER {
-        // Kafka: elects by the directories from before an assignment, so only a repeated one finds this replica.
+        // Kafka: elects by the directories from before an assignment, so only a repeated one finds this
+        // replica.
         let set = if partition.isr.is_empty() { partition.elr() } else { &partition.isr };
         let is_overlooked = assigned == id && broker.is_active() && set.contains(&node_id);
         return (assigned == suspended(id) || is_overlooked).then_some(id);

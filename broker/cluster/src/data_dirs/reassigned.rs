@@ -1,5 +1,5 @@
-//! Replicas that were taken off a broker, and perhaps given back, while it did not apply the metadata. What it
-//! stored of them is void: compaction may since have removed the tombstones of keys that it still has.
+//! Replicas that were reassigned off a broker, and perhaps back, while it was not applying metadata. Their
+//! stored data is stale: compaction may since have removed the tombstones of keys that it still contains.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,15 +9,15 @@ use protocol::messages::PartitionChangeRecord;
 use super::member::is_eligible;
 use crate::metadata::{Image, MetadataRecord, Partition};
 
-/// The partitions, by topic id and index, whose stored replica is void at a start. `history` adds up to `image`.
-/// `has_gap`: a snapshot stands in for records that this broker never saw.
+/// The partitions, by topic id and index, whose stored replica is stale at startup. `image` is the result of
+/// `history`. `has_gap` is set if a snapshot replaces records that this broker never saw.
 pub fn void_replicas<'a>(
     history: impl Iterator<Item = &'a MetadataRecord>,
     has_gap: bool,
     image: &Image,
     node_id: i32,
 ) -> BTreeSet<(Uuid, i32)> {
-    // For each replica that this broker has had: whether it was removed, and not in the ISR since.
+    // For each replica that this broker has had: whether it was removed and has not been in the ISR since.
     let mut is_void: BTreeMap<(Uuid, i32), bool> = BTreeMap::new();
     for record in history {
         let (id, replicas, isr) = match record {
@@ -40,15 +40,16 @@ pub fn void_replicas<'a>(
         let Some(partition) = image.topics.by_id(topic).and_then(|it| it.partition(index)) else {
             return false;
         };
-        // A reassignment ends when its new replicas are in sync, so one that began in the gap still shows.
+        // A reassignment completes only when its new replicas are in the ISR, so one that started in the gap
+        // is still visible.
         let may_be_new = has_gap && partition.adding_replicas().contains(&node_id);
         (is_void || may_be_new) && !is_eligible(partition, node_id)
     });
     voided.map(|(id, _)| id).collect()
 }
 
-/// For a running broker that skips from one image to another: the removals that it missed, of replicas that it has
-/// in both. They are to be applied before [`Image::changes_to`].
+/// The replica removals that a running broker missed when it skipped from one image to another, for replicas
+/// that it has in both. Apply them before [`Image::changes_to`].
 pub fn missed_removals(from: &Image, to: &Image, node_id: i32) -> Vec<MetadataRecord> {
     let mut removals = Vec::new();
     for topic in to.topics.iter() {

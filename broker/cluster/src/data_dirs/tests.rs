@@ -10,7 +10,7 @@ const B: Uuid = Uuid::from_u64_pair(1, 0xb);
 const C: Uuid = Uuid::from_u64_pair(1, 0xc);
 const FRESH: u64 = 7;
 
-/// A cluster that has registered these directories, and a topic `t` with a partition said to be in each of `said`.
+/// An image with these registered directories and a topic `t` with one partition in each of `assigned`.
 fn image(registered: &[Uuid], said: &[Uuid]) -> Image {
     let mut image = Image::new("cluster");
     let mut records = vec![MetadataRecord::RegisterBroker(RegisterBrokerRecord {
@@ -31,7 +31,7 @@ fn image(registered: &[Uuid], said: &[Uuid]) -> Image {
         })
     }));
     for (at, record) in (0..).zip(&records) {
-        image.apply(record, at).expect("a sound history");
+        image.apply(record, at).expect("the history is valid");
     }
     image
 }
@@ -53,7 +53,7 @@ fn dir(id: Option<Uuid>, partitions: &[i32]) -> DataDir {
     DataDir { path, id, fresh_id, was_used: id.is_some(), folders, ..DataDir::default() }
 }
 
-/// Where each partition is said to be once the judgement was written down.
+/// Each partition's assigned directory after the layout's assignments are applied.
 fn told(image: &Image, judged: &Judgement) -> Vec<Uuid> {
     let topic = image.topics.by_name("t").expect("the only topic");
     let mut said: Vec<Uuid> =
@@ -71,23 +71,23 @@ fn a_partition_is_where_its_folder_lies_else_where_the_metadata_says() {
     type Case<'a> = (&'a str, Ids<'a>, Ids<'a>, &'a [DataDir], Ids<'a>, usize);
     #[rustfmt::skip]
     let cases: &[Case<'_>] = &[
-        // what happened, registered, said, found, said then, offline
+        // scenario, registered, assigned before, found, assigned after, offline
         ("nothing", &[A, B], &[A, B], &[dir(Some(A), &[0]), dir(Some(B), &[1])], &[A, B], 0),
         ("named in another order", &[A, B], &[A, B], &[dir(Some(B), &[1]), dir(Some(A), &[0])], &[A, B], 0),
-        ("a folder was moved", &[A, B], &[A, B], &[dir(Some(A), &[0, 1]), dir(Some(B), &[])], &[A, A], 0),
+        ("a partition directory was moved", &[A, B], &[A, B], &[dir(Some(A), &[0, 1]), dir(Some(B), &[])], &[A, A], 0),
         ("a disk was added", &[A], &[A, A], &[dir(Some(A), &[0]), dir(None, &[])], &[A, A], 0),
         ("a disk was added first", &[A], &[A, A], &[dir(None, &[]), dir(Some(A), &[0])], &[A, A], 0),
         ("a directory was taken out", &[A, B], &[A, B, B], &[dir(Some(A), &[0])], &[A, B, B], 2),
         ("it is out since the last start", &[A], &[A, B, B], &[dir(Some(A), &[0])], &[A, B, B], 2),
         ("it is back", &[A], &[A, B, B], &[dir(Some(A), &[0]), dir(Some(B), &[1])], &[A, B, B], 0),
         ("another is in its place", &[A, B], &[A, B], &[dir(Some(A), &[0]), dir(Some(C), &[])], &[A, B], 1),
-        ("one directory never told", &[A], &[MIGRATING, UNASSIGNED], &[dir(Some(A), &[0])], &[MIGRATING, UNASSIGNED], 0),
-        ("two never told", &[A, B], &[UNASSIGNED; 3], &[dir(Some(A), &[2]), dir(Some(B), &[0])], &[B, A, A], 0),
-        ("two never told, one missing", &[A, B], &[UNASSIGNED; 2], &[dir(Some(A), &[0])], &[A, B], 1),
-        ("three never told, two missing", &[A, B, C], &[UNASSIGNED; 2], &[dir(Some(A), &[0])], &[A, LOST], 1),
+        ("one directory, no assignments", &[A], &[MIGRATING, UNASSIGNED], &[dir(Some(A), &[0])], &[MIGRATING, UNASSIGNED], 0),
+        ("two directories, no assignments", &[A, B], &[UNASSIGNED; 3], &[dir(Some(A), &[2]), dir(Some(B), &[0])], &[B, A, A], 0),
+        ("two directories, no assignments, one missing", &[A, B], &[UNASSIGNED; 2], &[dir(Some(A), &[0])], &[A, B], 1),
+        ("three directories, no assignments, two missing", &[A, B, C], &[UNASSIGNED; 2], &[dir(Some(A), &[0])], &[A, LOST], 1),
         ("a lost one is found", &[A, B], &[A, LOST], &[dir(Some(A), &[0]), dir(Some(B), &[1])], &[A, B], 0),
         ("the metadata names none", &[], &[MIGRATING; 2], &[dir(Some(A), &[0]), dir(Some(B), &[1])], &[A, B], 0),
-        ("a folder was rescued to a new disk", &[A, B], &[A, B, B], &[dir(Some(A), &[0]), dir(None, &[1])], &[A, fresh, B], 1),
+        ("a partition was rescued to a new disk", &[A, B], &[A, B, B], &[dir(Some(A), &[0]), dir(None, &[1])], &[A, fresh, B], 1),
     ];
     for (what, registered, said, dirs, expected, offline) in cases {
         let image = image(registered, said);
@@ -124,7 +124,7 @@ fn a_new_disk_gets_what_others_have_in_sync_and_nothing_else() {
 #[test]
 fn what_may_be_an_empty_mount_point_is_refused_by_name() {
     let refused = |registered: &[Uuid], said: &[Uuid], dirs: &[DataDir]| {
-        judge(dirs, &image(registered, said), NODE).expect_err("it is refused")
+        judge(dirs, &image(registered, said), NODE).expect_err("the start is refused")
     };
     let dirs = [dir(Some(A), &[0]), dir(None, &[])];
     let why = refused(&[A, B], &[A, B], &dirs);
@@ -132,33 +132,34 @@ fn what_may_be_an_empty_mount_point_is_refused_by_name() {
     let command =
         format!("millstream format unformatted --cluster-id cluster --node-id 1 --directory-id {B}");
     assert!(why.ends_with(&command), "{why}");
-    // Its registration is gone, not so what lies there.
+    // The directory is no longer registered, but a partition is still assigned to it.
     refused(&[A], &[A, B], &dirs);
-    // Emptied, but for what begins with a dot.
+    // The directory was emptied, except for its dotfiles.
     let why = refused(&[A, B], &[A, A], &[dir(Some(A), &[0, 1]), dir(None, &[])]);
     let command =
-        "if unformatted is a new one, say so: millstream format unformatted --cluster-id cluster --node-id 1";
+        "if unformatted is a new one, format it: millstream format unformatted --cluster-id cluster \
+         --node-id 1";
     assert!(why.ends_with(command), "{why}");
-    // Too old to say directories, and a folder is missing.
+    // The metadata is too old to name directories, and a partition directory is missing.
     refused(&[], &[MIGRATING, MIGRATING], &dirs);
     judge(&[dir(Some(A), &[0, 1]), dir(None, &[])], &image(&[], &[MIGRATING, MIGRATING]), NODE)
-        .expect("all are there");
+        .expect("all partitions are present");
 }
 
 #[test]
 fn partitions_without_a_history_are_no_new_cluster() {
     let new = Image::new("cluster");
-    assert!(judge(&[dir(Some(A), &[0])], &new, NODE).expect_err("it had one").contains("is empty, though"));
+    assert!(judge(&[dir(Some(A), &[0])], &new, NODE).expect_err("the metadata log was lost").contains("is empty, though"));
     judge(&[dir(Some(A), &[])], &new, NODE).expect("nothing is lost");
 }
 
 #[test]
 fn a_directory_that_was_emptied_before_it_went_is_not_missed() {
     let missing = |said: &[Uuid], dirs: &[DataDir]| {
-        judge(dirs, &image(&[A, B, C], said), NODE).expect("no doubt").missing
+        judge(dirs, &image(&[A, B, C], said), NODE).expect("the layout is valid").missing
     };
     assert_eq!(missing(&[A, A], &[dir(Some(A), &[0, 1])]), []);
-    assert_eq!(missing(&[A, B], &[dir(Some(A), &[0, 1])]), [], "its folder was moved by hand");
+    assert_eq!(missing(&[A, B], &[dir(Some(A), &[0, 1])]), [], "its partition was moved by hand");
     assert_eq!(missing(&[A, C], &[dir(Some(A), &[0])]), [C]);
     assert_eq!(missing(&[A, UNASSIGNED], &[dir(Some(A), &[0])]), [B, C], "it may be in either");
 }
@@ -176,8 +177,8 @@ fn a_directory_that_only_lost_its_identity_gets_it_back() {
 #[test]
 fn a_partition_in_two_directories_is_refused_by_name() {
     let image = image(&[A, B], &[A]);
-    let why = judge(&[dir(Some(A), &[0]), dir(Some(B), &[0])], &image, NODE).expect_err("two of one");
-    assert!(why.starts_with(&format!("partition t-0 lies in two data directories, {A} and {B}.")), "{why}");
+    let why = judge(&[dir(Some(A), &[0]), dir(Some(B), &[0])], &image, NODE).expect_err("the partition exists twice");
+    assert!(why.starts_with(&format!("partition t-0 is stored in two data directories, {A} and {B}.")), "{why}");
     for owner in [Owner::Unknown, Owner::Topic(Uuid::ONE)] {
         let mut other = dir(Some(B), &[0]);
         other.folders[0].owner = owner;
@@ -190,7 +191,7 @@ fn a_partition_in_two_directories_is_refused_by_name() {
 fn folders_are_looked_into_only_where_names_do_not_tell() {
     let dirs = [dir(Some(A), &[0, 1, 2]), dir(Some(B), &[2, 3, 4])];
     let image = image(&[A, B], &[A, B, A, UNASSIGNED]);
-    // In place; elsewhere than said; twice; unsaid; of no partition.
+    // Partitions 0 to 4 are: in place, not where assigned, duplicated, unassigned, unknown.
     assert_eq!(unclear(&dirs, &image, NODE), [(0, 1), (0, 2), (1, 0), (1, 1), (1, 2)]);
 }
 
@@ -216,10 +217,11 @@ fn the_metadata_log_is_found_wherever_it_stands_in_the_list() {
     refused(&[holder(A), dir(Some(A), &[])], None, "one is a copy of the other");
 }
 
-/// Disks that come, go and are mixed up between the starts of a broker, and what was acknowledged on them.
+/// Disks that are added, removed and reordered between starts of a broker, and the records acknowledged on
+/// them.
 struct Disks {
     image: Image,
-    /// In the order of `log.dirs`. None: an empty mount point.
+    /// In the order of `log.dirs`. `None` is an empty mount point.
     named: Vec<Option<Disk>>,
     away: Vec<Disk>,
     acknowledged: Vec<u32>,
@@ -230,7 +232,7 @@ struct Disks {
 struct Disk {
     id: Option<Uuid>,
     has_metadata_log: bool,
-    /// Records by partition.
+    /// Record count by partition.
     folders: BTreeMap<i32, u32>,
 }
 
@@ -251,7 +253,7 @@ impl Disks {
         found
     }
 
-    /// While the broker is stopped.
+    /// Makes a random change to the disks while the broker is stopped.
     fn disturb(&mut self, mut dice: impl FnMut(usize) -> usize) {
         let (one, other) = (dice(self.named.len()), dice(self.named.len()));
         match dice(6) {
@@ -274,7 +276,7 @@ impl Disks {
         }
     }
 
-    /// False if it is refused: then whoever runs it takes the empty mount points out.
+    /// Returns false if the start is refused. The operator then removes the empty mount points.
     fn start(&mut self, seed: u64) -> bool {
         let found = self.found();
         assert!(matches!(metadata_log(&found, None), Ok(MetadataLog::Found(_))), "seed {seed}");
@@ -294,7 +296,7 @@ impl Disks {
             let served = disk.folders.get(&partition).copied().unwrap_or(0);
             assert_eq!(
                 served, *acknowledged,
-                "seed {seed}: partition {partition} is served as something else"
+                "seed {seed}: partition {partition} is served with the wrong records"
             );
             *acknowledged += 1;
             disk.folders.insert(partition, *acknowledged);
@@ -334,8 +336,8 @@ fn whatever_happens_to_disks_nothing_acknowledged_is_served_as_new() {
 fn a_copy_is_the_log_if_the_metadata_says_its_directory() {
     let with_copy =
         |id, partitions: &[i32]| DataDir { copies: dir(None, &[0]).folders, ..dir(Some(id), partitions) };
-    let judged = |said, dirs: &[DataDir]| judge(dirs, &image(&[A, B], &[said]), NODE).expect("no doubt");
-    // Copied and written down; the old folder is there, or not any more.
+    let judged = |said, dirs: &[DataDir]| judge(dirs, &image(&[A, B], &[said]), NODE).expect("the layout is valid");
+    // The move is complete and recorded. The old directory may or may not remain.
     let both = judged(B, &[dir(Some(A), &[0]), with_copy(B, &[])]);
     assert_eq!(
         (&both.arrived[..], &both.replaced[..], both.assignments.len()),
@@ -343,7 +345,7 @@ fn a_copy_is_the_log_if_the_metadata_says_its_directory() {
     );
     let alone = judged(B, &[dir(Some(A), &[]), with_copy(B, &[])]);
     assert_eq!((&alone.arrived[..], alone.replaced.len()), (&[(1, 0)][..], 0));
-    // Being copied; or left by an earlier move.
+    // The move is in progress, or the future log is left over from an earlier move.
     for other in [
         judged(A, &[dir(Some(A), &[0]), with_copy(B, &[])]),
         judged(B, &[dir(Some(A), &[]), with_copy(B, &[0])]),

@@ -1,8 +1,8 @@
-//! Partitions by topic: what a member shall have.
+//! A member's assignment: partitions by topic.
 
 use protocol::ids::Uuid;
 
-/// Partitions by topic, both ascending; no topic without partitions.
+/// Partitions by topic, both sorted. Every topic has at least one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Assignment(Box<[(Uuid, Box<[i32]>)]>);
 
@@ -21,7 +21,7 @@ impl Assignment {
         self.of(topic).binary_search(&partition).is_ok()
     }
 
-    /// Partitions of all topics together.
+    /// The number of partitions over all topics.
     pub fn partition_count(&self) -> usize {
         self.0.iter().map(|(_, partitions)| partitions.len()).sum()
     }
@@ -32,7 +32,7 @@ impl Assignment {
 }
 
 impl FromIterator<(Uuid, Vec<i32>)> for Assignment {
-    /// In any order, and with topics and partitions named more than once.
+    /// Accepts any order, and duplicate topics and partitions.
     fn from_iter<I: IntoIterator<Item = (Uuid, Vec<i32>)>>(parts: I) -> Self {
         let mut topics: Vec<(Uuid, Vec<i32>)> = Vec::new();
         for (topic, mut partitions) in parts {

@@ -1,4 +1,4 @@
-//! Who shall have which partitions: Kafka's two server-side assignors. Neither looks at racks, as Kafka's do not.
+//! Kafka's two server-side assignors. As in Kafka, neither is rack-aware.
 
 mod range;
 mod uniform;
@@ -10,23 +10,24 @@ use protocol::ids::Uuid;
 
 use super::assignment::Assignment;
 
-/// How partitions are shared out.
+/// A strategy for assigning partitions to members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Assignor {
-    /// As many for each, and as few moves as that allows.
+    /// Balances partition counts with as few moves as possible.
     Uniform,
-    /// Of each topic a range for each, the same of topics of the same size, so that what is joined by key meets.
+    /// Assigns each member a range of each topic. Topics of equal size get the same ranges, so that they can
+    /// be joined by key.
     Range,
 }
 
-/// A member, to an assignor.
+/// An assignor's view of a member.
 #[derive(Clone, Copy, Debug)]
 pub struct Subscriber<'a> {
     pub member_id: &'a str,
     pub instance_id: Option<&'a str>,
-    /// Ascending, and all among the topics that are to be shared out.
+    /// Sorted, and a subset of the topics being assigned.
     pub topics: &'a [Uuid],
-    /// What it was to have until now.
+    /// The member's previous target assignment.
     pub has: &'a Assignment,
 }
 
@@ -45,7 +46,7 @@ impl Assignor {
         }
     }
 
-    /// What each subscriber shall have, in their order. `topics` are ascending.
+    /// Returns one assignment per subscriber, in the same order. `topics` must be sorted.
     pub fn assign(self, topics: &[TopicSize], subscribers: &[Subscriber<'_>]) -> Vec<Assignment> {
         match self {
             Self::Uniform => uniform::assign(topics, subscribers),
@@ -54,7 +55,7 @@ impl Assignor {
     }
 }
 
-/// The places of a subscriber's topics among those that are shared out; what is not there is left out.
+/// The indexes of the subscribed topics in `topics`. Unknown topics are skipped.
 fn places<'a>(topics: &'a [TopicSize], subscribed: &'a [Uuid]) -> impl Iterator<Item = usize> + 'a {
     subscribed.iter().filter_map(|topic| topics.binary_search_by_key(topic, |(id, _)| *id).ok())
 }

@@ -1,8 +1,8 @@
-//! A group of the classic protocol: its members agree on a leader, and the leader says who gets what.
+//! A group of the classic protocol, in which the members' leader computes the assignment.
 //!
-//! Its log holds where it stood when it was last settled: the assignments of a generation, or that nobody is left. A rebalance
-//! is in no log. So deciding moves the group on, and the record says where it came to; applied to the group that it is
-//! about, it changes nothing.
+//! The log holds only the group's last settled state: a generation's assignments, or that it is empty. A
+//! rebalance is not logged. Deciding therefore changes the group directly and then records the result, and
+//! applying that record to the same group changes nothing.
 
 mod commit;
 mod heartbeat;
@@ -35,7 +35,7 @@ pub(super) enum State {
     Empty,
     /// Members are joining.
     PreparingRebalance,
-    /// They have joined; the leader's assignment is awaited.
+    /// The members have joined and wait for the leader's assignment.
     CompletingRebalance,
     Stable,
 }
@@ -55,21 +55,21 @@ impl State {
 pub(super) struct ClassicGroup {
     id: Name,
     state: State,
-    /// When it came into this state; -1 if it never changed it.
+    /// When the group entered this state, or -1 if the state never changed.
     since: i64,
     generation: i32,
     protocol_type: Option<Box<str>>,
     protocol: Option<Box<str>>,
     leader: Option<Name>,
     members: BTreeMap<Name, Member>,
-    /// Static members: their instances' names and who they are now.
+    /// Static members: the current member id of each instance id.
     instances: BTreeMap<Box<str>, Name>,
-    /// Ids that were given out and nobody joined with yet.
+    /// Member ids that were issued with MEMBER_ID_REQUIRED and have not joined yet.
     expected: BTreeMap<Name, Alarm>,
-    /// What the members consume, if that can be told.
+    /// The topics that the members subscribe to, if known.
     subscribed: Option<BTreeSet<Box<str>>>,
     joining: Alarm,
-    /// The first rebalance of an empty group waits for more members.
+    /// The initial rebalance delay, during which a previously empty group waits for more members.
     forming: Option<Forming>,
     syncing: Alarm,
 }
@@ -121,7 +121,7 @@ impl ClassicGroup {
         self.state == State::Empty
     }
 
-    /// Someone was given an id to join with.
+    /// Whether a member id was issued and has not joined yet.
     pub(super) fn is_expecting(&self) -> bool {
         !self.expected.is_empty()
     }
@@ -134,7 +134,7 @@ impl ClassicGroup {
         self.members.values()
     }
 
-    /// A group of consumers whose subscriptions cannot be read is taken to be subscribed to everything.
+    /// A consumer group whose subscriptions cannot be parsed counts as subscribed to every topic.
     pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
         self.subscribed.as_ref().map_or(self.is_of_consumers(), |topics| topics.contains(topic))
     }
@@ -149,7 +149,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Somebody wants to join it: it was not there before.
+    /// Marks the group as newly created by a join.
     pub(super) fn begin(&mut self, turn: &Turn<'_>) {
         self.since = turn.wall.0;
     }
@@ -159,17 +159,17 @@ impl ClassicGroup {
         self.since = turn.wall.0;
     }
 
-    /// Whether it holds what a log could hold of it: a group that rebalances does not.
+    /// Whether the state can be represented in the log, which is not the case during a rebalance.
     pub(super) fn is_settled(&self) -> bool {
         matches!(self.state, State::Empty | State::Stable)
     }
 
-    /// Where it came to.
+    /// The record of the group's current state.
     fn settled(&self) -> GroupRecord {
         Said::now(self.key(), self.to_value()).into()
     }
 
-    /// That it exists: nobody has joined yet, or those who have are not settled.
+    /// A record that only states that the group exists, for a group that has not settled yet.
     pub(super) fn founded(&self) -> GroupRecord {
         let value = GroupMetadataValue { current_state_timestamp: self.since, ..EMPTY };
         Said::now(self.key(), value).into()
@@ -204,9 +204,9 @@ impl ClassicGroup {
         }
     }
 
-    /// The log says where the group came to.
+    /// Applies a GroupMetadata record.
     pub(super) fn apply(&mut self, value: &GroupMetadataValue) {
-        // The record that a group exists at all comes when its first members are already joining.
+        // The group's creation record is applied while its first members are already joining.
         if !self.is_settled() || self.to_value() == *value {
             return;
         }
@@ -226,19 +226,19 @@ impl ClassicGroup {
         self.subscribed = self.subscriptions();
     }
 
-    /// Its log is read to the end: the members that it had may be alive.
+    /// Starts the sessions of the restored members, which may still be alive, once the log is loaded.
     pub(super) fn loaded(&mut self, turn: &mut Turn<'_>) {
         let ids: Vec<Name> = self.members.keys().cloned().collect();
         for id in &ids {
             self.heard_of(id, turn);
         }
-        // The limit was lowered since: all join again, so that everyone can commit before some are turned away.
+        // The size limit was lowered. Rebalance, so that all members can commit before some are rejected.
         if i32::try_from(ids.len()).map_or(true, |count| count > turn.settings.max_size) {
             self.prepare(turn);
         }
     }
 
-    /// The group ends as it is: who waits for an answer gets this one.
+    /// Fails all parked JoinGroup and SyncGroup requests with `error`.
     pub(super) fn answer_all(&mut self, error: ErrorCode, turn: &mut Turn<'_>) {
         for member in self.members.values_mut() {
             if let Some(parked) = member.joining.take() {
@@ -248,7 +248,8 @@ impl ClassicGroup {
         }
     }
 
-    /// It was a consumer group until now. Who left may have left something to be shared out.
+    /// Activates a group that was downgraded from a consumer group. `rebalance` is set if partitions may need
+    /// reassigning.
     pub(super) fn takes_over(&mut self, rebalance: bool, turn: &mut Turn<'_>) {
         self.loaded(turn);
         if rebalance && self.state == State::Stable {
@@ -265,7 +266,7 @@ impl ClassicGroup {
         self.members.insert(member.id.clone(), member);
     }
 
-    /// The member's session begins anew.
+    /// Restarts the member's session timeout.
     fn heard_of(&mut self, id: &str, turn: &mut Turn<'_>) {
         if let Some(member) = self.members.get_mut(id) {
             let due = turn.after(member.session_timeout_ms);
@@ -277,7 +278,7 @@ impl ClassicGroup {
         alarm.set(due, timers, || Timer::Session { group: group.clone(), member: member.clone() });
     }
 
-    /// The topics that its consumers named; `None` if that cannot be told.
+    /// The topics that the members subscribe to, or `None` if they cannot be determined.
     fn subscriptions(&self) -> Option<BTreeSet<Box<str>>> {
         if !self.is_of_consumers() {
             return None;
@@ -304,7 +305,7 @@ const EMPTY: GroupMetadataValue = GroupMetadataValue {
     members: Vec::new(),
 };
 
-/// Kafka: version 0 is how all versions begin, and nothing after it is looked at.
+/// Kafka: every version starts with the fields of version 0, and only those are read.
 fn subscribed_topics(subscription: &[u8]) -> Result<Vec<String>, DecodeError> {
     let mut r = Reader::new(subscription);
     r.i16()?;

@@ -1,4 +1,4 @@
-//! What the groups of a partition can be asked, and what they answer.
+//! The commands and replies of the group coordinator.
 
 use std::sync::Arc;
 
@@ -14,31 +14,32 @@ use protocol::messages::*;
 use crate::access::Principal;
 use crate::machine::{ProducerEpoch, Ticket};
 
-/// Who asks, as a group remembers its members.
+/// The client that sent a request, as a group stores it for its members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Client {
-    /// client.id; Kafka: empty if the client gave none
+    /// client.id. Kafka: empty if the client sent none.
     pub id: String,
-    /// Its address as Kafka writes it: `/10.0.0.1`.
+    /// The client's address in Kafka's format: `/10.0.0.1`.
     pub host: String,
-    /// Whose rights count. No log remembers it.
+    /// The principal for authorization. It is not written to the log.
     pub principal: Arc<Principal>,
 }
 
-/// A request that is answered once, perhaps later.
+/// A request with its context. It gets exactly one reply, possibly from a later command.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Asked<Request> {
     pub ticket: Ticket,
     pub version: i16,
     pub client: Client,
-    /// Random; for the member id of one who joins without.
+    /// A random id, used as the member id of a member that joins without one.
     pub fresh_id: Uuid,
     pub request: Request,
 }
 
-/// One thing asked of the groups of a partition. A request over several groups comes as one command for each.
+/// A request to the groups of one partition. A request for several groups is split into one command per
+/// group.
 ///
-/// Names of topics are filled in and unknown topics taken out before; so is whatever the caller may not see.
+/// The caller has already resolved topic names and removed unknown and unauthorized topics.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Command {
     JoinGroup(Asked<JoinGroupRequest>),
@@ -47,23 +48,23 @@ pub enum Command {
     LeaveGroup(Asked<LeaveGroupRequest>),
     ConsumerGroupHeartbeat(Asked<ConsumerGroupHeartbeatRequest>),
     OffsetCommit(Asked<OffsetCommitRequest>),
-    /// Counts when the producer's transaction is committed.
+    /// The offsets take effect when the producer's transaction commits.
     TxnOffsetCommit(Asked<TransactionalCommit>),
     OffsetFetch(Asked<FetchOffsets>),
     OffsetDelete(Asked<OffsetDeleteRequest>),
-    /// All groups that pass the filters of the request, none named: all.
+    /// Lists the groups that pass the request's filters. An empty filter matches all.
     ListGroups(Asked<ListGroupsRequest>),
     DescribeGroup(Asked<String>),
     DescribeConsumerGroup(Asked<String>),
     DeleteGroup(Asked<String>),
-    /// Topics that are gone, with all that was committed for them.
+    /// Deleted topics, whose committed offsets must be removed.
     TopicsDeleted(Vec<(String, Uuid)>),
-    /// The time of [`Groups::deadline`](super::Groups::deadline) has come.
+    /// [`Groups::deadline`](super::Groups::deadline) has been reached.
     Tick,
 }
 
 impl Command {
-    /// The one group that it is about.
+    /// The group that the command addresses, if it addresses exactly one.
     pub(super) fn group(&self) -> Option<&str> {
         let group = match self {
             Self::JoinGroup(asked) => &asked.request.group_id,
@@ -84,7 +85,7 @@ impl Command {
     }
 }
 
-/// Offsets that a producer commits with its records.
+/// Offsets that a producer commits in its transaction.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TransactionalCommit {
     pub producer: ProducerEpoch,
@@ -98,7 +99,7 @@ pub struct FetchOffsets {
     pub require_stable: bool,
 }
 
-/// The answer to the command of the same name. Errors are inside, as the API has them.
+/// The reply to the command of the same name. Errors are inside the response, as on the wire.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
     JoinGroup(JoinGroupResponse),

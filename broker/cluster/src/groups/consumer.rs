@@ -1,10 +1,12 @@
-//! A group of the consumer protocol (KIP-848): its members say what they want and have, the broker says what they shall have.
+//! A group of the consumer protocol (KIP-848): members report their subscriptions and owned partitions, and
+//! the coordinator assigns.
 //!
-//! Three epochs. The group's own grows with whatever changes what its members shall have. The target's is the group's as
-//! of which that was worked out. A member's is the target's that it has come to. All of it stands in the log, and only
-//! applying records changes it.
+//! There are three epochs. The group epoch grows with every change that affects the assignment. The
+//! assignment epoch is the group epoch for which the target assignment was computed. A member's epoch is the
+//! assignment epoch that it has reached. All are in the log, and only applying records changes them.
 //!
-//! Invariant: no partition is had by two members. Who shall have it gets it when who had it said that it gave it up.
+//! Invariant: no partition is owned by two members. The new owner gets it only after the previous owner has
+//! reported revoking it.
 
 mod classic_members;
 mod conversion;
@@ -38,24 +40,25 @@ use member::{Member, Owned, epoch};
 pub(super) struct ConsumerGroup {
     id: Name,
     epoch: i32,
-    /// Of the metadata that the target depends on, as of the group's epoch.
+    /// The hash of the topic metadata that the target depends on, as of the group epoch.
     metadata_hash: i64,
     members: BTreeMap<Name, Member>,
-    /// Static members: their instances' names and who they are now.
+    /// Static members: the current member id of each instance id.
     instances: BTreeMap<Box<str>, Name>,
     target: Target,
-    /// Patterns and the topics that they stood for when last looked up.
+    /// The topics that each regex matched when it was last resolved.
     resolved: BTreeMap<Box<str>, Resolved>,
-    /// Older versions wrote a record that nobody needs any more.
+    /// The log has the obsolete partition metadata record that older Kafka versions wrote.
     has_partition_metadata: bool,
-    /// How often each topic is subscribed to: the members' names and the patterns that stand for it.
+    /// Subscription count per topic, by name or through a resolved regex.
     topics: BTreeMap<Box<str>, usize>,
     /// How many members have each pattern.
     patterns: BTreeMap<Box<str>, usize>,
-    /// By how many members a partition is had: never more than one.
+    /// Owner count per partition, never more than one.
     owned: BTreeMap<(Uuid, i32), usize>,
     classic_members: usize,
-    /// In no log: as of which image the hash was last looked at, and the epoch that came of it.
+    /// Not logged: the image offset at which the metadata hash was last checked, and the resulting group
+    /// epoch.
     looked_at: Cell<(i64, i32)>,
 }
 
@@ -69,12 +72,12 @@ struct Target {
 #[derive(Debug, PartialEq)]
 struct Resolved {
     topics: Vec<String>,
-    /// As of which image.
+    /// The offset of the image that it was resolved against.
     version: i64,
     timestamp: i64,
 }
 
-/// Why a member is refused, and the words that it is told.
+/// The error code and message with which a member is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Refusal {
     error: ErrorCode,
@@ -87,7 +90,7 @@ impl Refusal {
     }
 }
 
-/// The first epoch: a member's 0 means that it joins.
+/// Epochs start at 1, because member epoch 0 means joining.
 const FIRST_EPOCH: i32 = 1;
 const NEVER: (i64, i32) = (i64::MIN, 0);
 
@@ -134,7 +137,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// The records that end the group. Its offsets end by their own.
+    /// Appends the tombstones that delete the group. Its offsets have their own tombstones.
     pub(super) fn gone(&self, records: &mut Vec<GroupRecord>) {
         let members: Vec<&Name> = self.members.keys().collect();
         self.gone_with(&members, records);
@@ -155,7 +158,7 @@ impl ConsumerGroup {
         self.members.get(self.instances.get(instance)?)
     }
 
-    /// What a member shall have; a static one what its instance shall have.
+    /// A member's target assignment. A static member gets that of its instance id.
     fn target_of(&self, member: &Member) -> Option<&Assignment> {
         match member.instance() {
             None => self.target.members.get(&member.id),
@@ -167,7 +170,7 @@ impl ConsumerGroup {
         self.owned.contains_key(&(topic, partition))
     }
 
-    // What the log says.
+    // Applying records.
 
     pub(super) fn apply(&mut self, record: &GroupRecord) {
         use GroupRecord as R;
@@ -240,7 +243,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Changes a member, or one that is new.
+    /// Updates a member, creating it if needed.
     fn change(&mut self, id: &str, change: impl FnOnce(&mut Member)) {
         let mut member = match self.members.remove(id) {
             Some(member) => {
@@ -257,7 +260,7 @@ impl ConsumerGroup {
     fn forget(&mut self, id: &str) {
         let Some(member) = self.members.remove(id) else { return };
         self.discount(&member);
-        // Its successor may have taken its place.
+        // A new member may already have taken over the instance id.
         if let Some(instance) = member.instance()
             && self.instances.get(instance).is_some_and(|current| **current == *id)
         {
@@ -292,7 +295,7 @@ impl ConsumerGroup {
     }
 }
 
-/// The group that a record of a consumer group is about, and whether the record says anything or takes back what was said.
+/// Returns the group id of a consumer group record, and whether the record has a value (is not a tombstone).
 pub(super) fn subject(record: &GroupRecord) -> Option<(&str, bool)> {
     use GroupRecord as R;
     Some(match record {
@@ -307,7 +310,7 @@ pub(super) fn subject(record: &GroupRecord) -> Option<(&str, bool)> {
     })
 }
 
-/// What a member has, also what it is about to give up.
+/// The partitions that a member owns, including those pending revocation.
 fn had(member: &Member) -> impl Iterator<Item = (Uuid, i32)> {
     let parts =
         |owned: &'_ Owned| -> Vec<(Uuid, i32)> { owned.iter().map(|(topic, it, _)| (topic, it)).collect() };

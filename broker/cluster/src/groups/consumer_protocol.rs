@@ -1,14 +1,14 @@
-//! What members of the classic protocol say to each other: a version (int16) and a message, opaque to the broker but for
-//! groups of protocol type `consumer`.
+//! The embedded protocol of classic consumers: a version (int16) and a message. The broker parses it only for
+//! the protocol type `consumer`.
 
 use bytes::Bytes;
 use protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription, Message};
 use protocol::primitives::{DecodeError, Reader, Writer};
 
-/// The protocol type of members that embed this.
+/// The protocol type of members that embed these messages.
 pub const PROTOCOL_TYPE: &str = "consumer";
 
-/// The version that a message says it has.
+/// Reads a message's version prefix.
 pub fn version_of(metadata: &[u8]) -> Result<i16, DecodeError> {
     Reader::new(metadata).i16()
 }
@@ -21,17 +21,17 @@ pub fn parse_assignment(assignment: &[u8]) -> Result<ConsumerProtocolAssignment,
     parse(assignment)
 }
 
-/// An assignment in the version that its reader spoke last, or in the newest of those that are known here.
+/// Encodes an assignment in the member's version, clamped to the supported versions.
 pub fn assignment_bytes(assignment: &ConsumerProtocolAssignment, version: i16) -> Bytes {
     let version = version
         .clamp(*ConsumerProtocolAssignment::VERSIONS.start(), *ConsumerProtocolAssignment::VERSIONS.end());
     let mut w = Writer::new();
     w.i16(version);
-    assignment.encode(&mut w, version).expect("topics' names are shorter than what the format can hold");
+    assignment.encode(&mut w, version).expect("topic names fit the format's length limit");
     w.into_bytes()
 }
 
-/// A later version only adds to the end, so what is known of it is at its beginning.
+/// Later versions only append fields, so parse them as the newest known version.
 fn parse<M: Message>(bytes: &[u8]) -> Result<M, DecodeError> {
     let mut r = Reader::new(bytes);
     let version = r.i16()?;

@@ -1,5 +1,6 @@
-//! The end of a group with more offsets than go at once. They go part by part, the last part with the group itself, so
-//! that a crash leaves a smaller group. What is asked of the group meanwhile is decided when it is gone.
+//! Deletion of a group whose offsets do not fit in one batch. They are deleted in parts, the group with the
+//! last part, so that a crash leaves a smaller group. Commands for the group are held until the deletion
+//! completes.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,25 +15,25 @@ use super::timers::Timer;
 use super::turn::Turn;
 use crate::machine::{Ticket, Uptime};
 
-/// Those under way, by group.
+/// The deletions in progress, by group.
 #[derive(Debug, Default)]
 pub(super) struct Deletions(BTreeMap<Name, Deletion>);
 
 #[derive(Debug)]
 struct Deletion {
-    /// Who wants it; nobody once it is over.
+    /// The DeleteGroups request, until it has its reply.
     asked: Option<Ticket>,
-    /// When it was over.
+    /// When the deletion completed.
     over: Option<Uptime>,
-    /// In the order asked.
+    /// The held commands, in arrival order.
     waiting: VecDeque<Command>,
 }
 
-/// In one turn: about what Kafka takes at all.
+/// The record bytes per decision, about Kafka's maximum batch size.
 const PART_BYTES: usize = 1 << 20;
 
 impl Deletions {
-    /// Keeps a command that has to wait; gives any other back.
+    /// Holds a command for a group that is being deleted, and returns any other command.
     pub(super) fn hold(&mut self, command: Command) -> Option<Command> {
         let deletion = command.group().and_then(|group| self.0.get_mut(group));
         match deletion {
@@ -44,7 +45,8 @@ impl Deletions {
         }
     }
 
-    /// The next that has waited long enough. It is to be decided alone: it may be about a group that the one before makes.
+    /// Releases the next held command of a completed deletion. It must be decided on its own, because it may
+    /// depend on a group that the previous one creates.
     pub(super) fn release(&mut self) -> Option<Command> {
         let (name, deletion) = self.0.iter_mut().find(|(_, deletion)| deletion.over.is_some())?;
         let command = deletion.waiting.pop_front();
@@ -55,12 +57,12 @@ impl Deletions {
         command
     }
 
-    /// When the next should be released.
+    /// When the next held command should be released.
     pub(super) fn deadline(&self) -> Option<Uptime> {
         self.0.values().find_map(|deletion| deletion.over)
     }
 
-    /// Ends an empty group, at once or in parts.
+    /// Deletes an empty group, at once or in parts.
     pub(super) fn begin(&mut self, name: &Name, group: &Group, asked: Ticket, turn: &mut Turn<'_>) {
         if !end(name, group, turn) {
             let deletion = Deletion { asked: Some(asked), over: None, waiting: VecDeque::new() };
@@ -70,10 +72,10 @@ impl Deletions {
         turn.answer(asked, Reply::DeleteGroup(ErrorCode::NONE));
     }
 
-    /// Its timer came up: the next part.
+    /// Deletes the next part when the timer fires.
     pub(super) fn go_on(&mut self, name: &Name, groups: &BTreeMap<Name, Group>, turn: &mut Turn<'_>) {
         let Some(deletion) = self.0.get_mut(name) else { return };
-        // Without it: its time was over, too.
+        // The group may be gone already, because it expired in the meantime.
         if groups.get(name).is_none_or(|group| end(name, group, turn)) {
             if let Some(asked) = deletion.asked.take() {
                 turn.answer(asked, Reply::DeleteGroup(ErrorCode::NONE));
@@ -86,7 +88,7 @@ impl Deletions {
     }
 }
 
-/// True if nothing is left; else there is a timer for the rest.
+/// Deletes one part. Returns true if nothing is left, and otherwise schedules a timer for the rest.
 fn end(name: &Name, group: &Group, turn: &mut Turn<'_>) -> bool {
     let mut left = PART_BYTES;
     for (topic, offset) in group.offsets.iter_back() {

@@ -1,4 +1,4 @@
-//! A group of any kind: what it is asked whatever its members speak.
+//! A group of either protocol, and the operations that both support.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::OffsetCommitRequest;
@@ -11,7 +11,7 @@ use super::offsets::{OffsetView, Offsets, Retention, commit};
 use super::record::GroupRecord;
 use super::turn::Turn;
 
-/// A group and what it has committed. The offsets stay when the group changes its kind.
+/// A group and its committed offsets. The offsets survive a change of protocol.
 #[derive(Debug)]
 pub(super) struct Group {
     pub(super) offsets: Offsets,
@@ -20,7 +20,7 @@ pub(super) struct Group {
 
 #[derive(Debug)]
 pub(super) enum Kind {
-    /// Also a group without members that only commits.
+    /// Also used for a group without members that only commits offsets.
     Classic(Box<ClassicGroup>),
     Consumer(Box<ConsumerGroup>),
 }
@@ -37,7 +37,7 @@ impl Group {
         }
     }
 
-    /// As ListGroups names it.
+    /// The state's name in ListGroups.
     pub(super) fn state_name(&self) -> &'static str {
         match &self.kind {
             Kind::Classic(group) => group.state().name(),
@@ -59,7 +59,7 @@ impl Group {
         }
     }
 
-    /// It has no members and may be deleted.
+    /// Whether the group has no members, and so may be deleted.
     pub(super) fn is_empty(&self) -> bool {
         match &self.kind {
             Kind::Classic(group) => group.is_empty(),
@@ -67,7 +67,7 @@ impl Group {
         }
     }
 
-    /// It is empty and nobody is about to join it.
+    /// Whether the group has no members and no pending members.
     pub(super) fn is_abandoned(&self) -> bool {
         match &self.kind {
             Kind::Classic(group) => group.is_empty() && !group.is_expecting(),
@@ -75,7 +75,7 @@ impl Group {
         }
     }
 
-    /// Whether who commits may. A member that commits is heard of.
+    /// Validates an offset commit. In a classic group, a commit also renews the member's session.
     pub(super) fn admit_commit(
         &mut self,
         request: &OffsetCommitRequest,
@@ -91,7 +91,7 @@ impl Group {
         }
     }
 
-    /// Whether who fetches offsets may.
+    /// Validates an offset fetch.
     pub(super) fn admit_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
         match &self.kind {
             Kind::Classic(_) => Ok(()),
@@ -99,7 +99,7 @@ impl Group {
         }
     }
 
-    /// Whether offsets can be deleted one by one while the group is as it is.
+    /// Whether OffsetDelete is allowed in the group's current state.
     pub(super) fn admit_offset_delete(&self) -> Result<(), ErrorCode> {
         match &self.kind {
             Kind::Classic(group) if group.is_empty() || group.is_of_consumers() => Ok(()),
@@ -122,7 +122,7 @@ impl Group {
         }
     }
 
-    /// The records that end the group. Its offsets end by their own.
+    /// Appends the tombstones that delete the group. Its offsets have their own tombstones.
     pub(super) fn gone(&self, records: &mut Vec<GroupRecord>) {
         match &self.kind {
             Kind::Classic(group) => records.push(group.gone()),

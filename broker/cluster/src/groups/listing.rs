@@ -12,7 +12,7 @@ use super::classic::{ClassicGroup, Member, State};
 use super::group::Group;
 use super::name::Name;
 
-/// One group of a list, if it passes the filters.
+/// The ListGroups entry for a group, if it passes the filters.
 pub(super) fn listed(id: &str, group: &Group, request: &ListGroupsRequest) -> Option<ListedGroup> {
     let (state, kind) = (group.state_name(), group.type_name());
     let passes = |filter: &[String], value: &str| {
@@ -33,7 +33,7 @@ pub(super) fn described(id: &str, group: Option<&Group>, version: i16) -> Descri
     }
 }
 
-/// Kafka: before version 6 a group that is not there is told as one that is dead.
+/// Kafka: before version 6 an unknown group is reported as `Dead`, without an error.
 pub(super) fn not_described(id: &str, exists: bool, version: i16) -> DescribedGroup {
     let message = match exists {
         false => format!("Group {id} not found."),
@@ -76,7 +76,7 @@ fn described_classic(id: &str, group: &ClassicGroup) -> DescribedGroup {
     }
 }
 
-/// Of a group that is no consumer group, or none at all.
+/// The ConsumerGroupDescribe error for a group that is missing or not a consumer group.
 pub(super) fn not_described_consumer(id: &str, group: Option<&Group>) -> DescribedConsumerGroup {
     let message = match group {
         None => format!("Group {id} not found."),
@@ -90,7 +90,7 @@ pub(super) fn not_described_consumer(id: &str, group: Option<&Group>) -> Describ
     }
 }
 
-/// Whether a group may be deleted.
+/// Checks that a group may be deleted.
 pub(super) fn admit_delete<'a>(
     groups: &'a BTreeMap<Name, Group>,
     id: &str,

@@ -1,4 +1,4 @@
-//! Requests with texts that no record can hold are refused before anything is decided.
+//! Rejects requests with strings too long for a record, before anything is decided.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::{
@@ -10,13 +10,13 @@ use super::offsets::commit;
 use super::turn::Turn;
 use super::{Asked, Command, Reply};
 
-/// A record's texts have lengths of 16 bits. Those of a request do too, but what is no UTF-8 in them has grown while they were read,
-/// and ids that are given out are longer than what they begin with.
+/// Strings in records have 16-bit lengths. So do strings in requests, but replacing invalid UTF-8 can
+/// lengthen them, and a generated member id is longer than its prefix.
 const TEXT_BYTES_MAX: usize = i16::MAX as usize;
-/// What is put behind a client's id or an instance's name to make a member's id.
+/// The length of the suffix that turns a client id or instance id into a member id.
 const ID_BYTES: usize = 37;
 
-/// Answers a command whose texts no record can hold.
+/// Rejects a command whose strings do not fit in a record. Returns whether it did.
 pub(super) fn refuse_long_texts(command: &Command, turn: &mut Turn<'_>) -> bool {
     let refused = match command {
         Command::JoinGroup(asked) => !joins_in_short(asked),

@@ -1,4 +1,4 @@
-//! Who joins, stays and leaves by the classic protocol: the group is found, and asked.
+//! JoinGroup, SyncGroup, Heartbeat and LeaveGroup: finds the group and dispatches to it.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ pub(super) fn join(groups: &mut Groups, asked: &Asked<JoinGroupRequest>, turn: &
     let is_new_member = request.member_id.is_empty();
     let sessions = turn.settings.min_session_timeout_ms..=turn.settings.max_session_timeout_ms;
     let known = groups.get(&*request.group_id).map(|group| &group.kind);
-    // Without members a group speaks what the next one speaks.
+    // An empty group adopts the protocol of the next member that joins.
     let is_left = matches!(known, Some(Kind::Consumer(group)) if group.is_empty());
     let is_new_group = is_left || known.is_none();
     let refusal = if request.group_id.is_empty() {
@@ -54,7 +54,7 @@ pub(super) fn join(groups: &mut Groups, asked: &Asked<JoinGroupRequest>, turn: &
                 group.begin(turn);
             }
             group.join(asked, turn);
-            // Kafka: a group is in the log from the first attempt to join it, even a refused one.
+            // Kafka: a group is logged on the first attempt to join it, even a rejected one.
             if is_new_group && turn.records.len() == before {
                 turn.record(group.founded());
             }
@@ -66,7 +66,7 @@ pub(super) fn sync(groups: &mut Groups, asked: &Asked<SyncGroupRequest>, turn: &
     let request = &asked.request;
     let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
     match groups.get_mut(&*request.group_id).map(|group| &mut group.kind) {
-        // Kafka: from version 5 on both must be named.
+        // Kafka: from version 5 on, protocol type and name are required.
         _ if asked.version >= 5 && !names_protocol => {
             sync::refuse(asked, ErrorCode::INCONSISTENT_GROUP_PROTOCOL, turn);
         }
@@ -94,7 +94,7 @@ pub(super) fn heartbeat(groups: &mut Groups, asked: &Asked<HeartbeatRequest>, tu
 
 pub(super) fn leave(groups: &mut Groups, asked: &Asked<LeaveGroupRequest>, turn: &mut Turn<'_>) {
     let request = &asked.request;
-    // Kafka: before version 3 one member leaves, and its error is the answer's.
+    // Kafka: before version 3 a single member leaves, and its error is the top-level error.
     let is_single = asked.version < 3;
     let only = [MemberIdentity { member_id: request.member_id.clone(), ..Default::default() }];
     let leaving = if is_single { &only[..] } else { &request.members };

@@ -1,5 +1,5 @@
-//! One number for all that a group's assignment depends on: its topics, their partitions, and the racks these are in.
-//! Kept in the group's record, so that a new coordinator knows whether anything changed.
+//! A hash of the metadata that a group's assignment depends on: its topics, their partitions and their racks.
+//! It is stored in the group's record, so that a new coordinator can detect changes.
 
 use std::collections::BTreeMap;
 
@@ -7,11 +7,11 @@ use twox_hash::XxHash3_64;
 
 use crate::metadata::{Broker, Topic};
 
-// Kafka: the numbers stand in records, so each byte that is hashed is Kafka's: XXH3 of little-endian integers, and of texts
-// as UTF-16 followed by their length.
+// Kafka: the hashes are stored in records, so the input must match Kafka's byte for byte: XXH3 over
+// little-endian integers, and strings as UTF-16 followed by their length.
 const TOPIC_HASH_VERSION: u8 = 0;
 
-/// The hash of the topics whose hashes come here in the order of their names.
+/// Combines topic hashes, which must be in order of topic name.
 pub fn of_hashes(hashes: impl Iterator<Item = u64>) -> u64 {
     let hashed: Vec<u8> = hashes.flat_map(u64::to_le_bytes).collect();
     if hashed.is_empty() { 0 } else { XxHash3_64::oneshot(&hashed) }
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
     use crate::metadata::{Image, MetadataRecord};
 
-    /// The numbers are of Apache Kafka's own hash library.
+    /// The expected values come from Apache Kafka's hash library.
     #[test]
     fn the_hash_is_kafkas() {
         let mut image = Image::new("c");

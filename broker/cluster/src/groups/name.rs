@@ -1,6 +1,6 @@
-//! What groups and members are called.
+//! The string type of group ids and member ids.
 
 use std::rc::Rc;
 
-/// A group's or member's name, shared by all that mention it.
+/// A reference-counted group id or member id.
 pub(super) type Name = Rc<str>;

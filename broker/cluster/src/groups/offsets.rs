@@ -1,5 +1,5 @@
-//! What a group has committed. Most offsets have no metadata and all of a topic's have the topic's one id, so that an offset
-//! takes 32 bytes.
+//! A group's committed offsets. Most have no metadata and share their topic's id, so an offset usually takes
+//! 32 bytes.
 
 pub(super) mod commit;
 pub(super) mod delete;
@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 use protocol::ids::Uuid;
 use protocol::messages::OffsetCommitValue;
 
-/// From when on an offset's retention counts.
+/// The time from which an offset's retention is counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Retention {
-    /// Nothing expires now.
+    /// No offset expires in the group's current state.
     Never,
     SinceCommit,
-    /// The group has been empty since then.
+    /// The group has been empty since this time.
     Since(i64),
 }
 
@@ -32,7 +32,7 @@ pub(super) struct Offsets {
 #[derive(Clone, Debug, PartialEq)]
 struct TopicOffsets {
     id: Uuid,
-    /// In the order of partitions.
+    /// Sorted by partition.
     partitions: Vec<Committed>,
 }
 
@@ -45,17 +45,17 @@ pub(super) struct Committed {
     unusual: Option<Box<Unusual>>,
 }
 
-/// What few offsets have.
+/// Fields that few offsets need.
 #[derive(Clone, Debug, PartialEq)]
 struct Unusual {
     metadata: Box<str>,
-    /// -1: by the group's rules
+    /// -1 means that the group's retention applies.
     expire_timestamp: i64,
-    /// Differs from the topic's where the topic was made anew under its old name.
+    /// Differs from the topic's id if the topic was recreated under the same name.
     topic_id: Uuid,
 }
 
-/// One offset as it is read.
+/// A read-only view of one committed offset.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OffsetView<'a> {
     topic: &'a TopicOffsets,
@@ -87,7 +87,7 @@ impl<'a> OffsetView<'a> {
         self.committed.unusual.as_ref().map(|it| it.expire_timestamp).filter(|&at| at >= 0)
     }
 
-    /// Zero if whoever committed it knew none.
+    /// Zero if the committer did not know the topic id.
     pub(super) fn topic_id(self) -> Uuid {
         self.committed.unusual.as_ref().map_or(self.topic.id, |it| it.topic_id)
     }
@@ -127,7 +127,7 @@ impl Offsets {
         self.topics.keys().map(|name| &**name)
     }
 
-    /// In bytes.
+    /// The length of the longest topic name, in bytes.
     pub(super) fn longest_name(&self) -> usize {
         self.topics().map(str::len).max().unwrap_or(0)
     }
@@ -136,7 +136,7 @@ impl Offsets {
         self.topics.iter().flat_map(|(name, topic)| topic.iter().map(move |offset| (&**name, offset)))
     }
 
-    /// Those of each topic backwards: so they are removed the fastest.
+    /// Iterates over each topic's offsets in reverse, the fastest order for removal.
     pub(super) fn iter_back(&self) -> impl Iterator<Item = (&str, OffsetView<'_>)> {
         self.topics
             .iter()
@@ -149,7 +149,7 @@ impl Offsets {
             let fresh = TopicOffsets { id: value.topic_id, partitions: Vec::new() };
             self.topics.insert(topic.into(), fresh);
         }
-        let topic = self.topics.get_mut(topic).expect("it was put there");
+        let topic = self.topics.get_mut(topic).expect("the topic was just inserted");
         let committed = topic.committed(partition, value);
         match topic.find(partition) {
             Ok(at) => topic.partitions[at] = committed,
@@ -175,7 +175,7 @@ impl Offsets {
 
 impl TopicOffsets {
     fn find(&self, partition: i32) -> Result<usize, usize> {
-        // Whole topics are read back in order.
+        // Fast path: a topic's partitions are usually loaded in order.
         if self.partitions.last().is_none_or(|last| last.partition < partition) {
             return Err(self.partitions.len());
         }

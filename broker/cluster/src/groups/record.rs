@@ -1,14 +1,14 @@
-//! Every change to groups and offsets, as Kafka writes it to `__consumer_offsets`.
+//! The records of `__consumer_offsets`, in Kafka's format.
 //!
-//! A key is the kind of record (int16) and the message; a value is its version (int16) and the message. No value: what the
-//! key names is gone.
+//! A key is the record type (int16) and a message. A value is a version (int16) and a message. A null value
+//! is a tombstone.
 
 use protocol::messages::*;
 use protocol::primitives::{DecodeError, EncodeError, Reader, Writer};
 
 use crate::machine::KeyValue;
 
-/// What a record says of what its key names: how it is now, or that it is gone.
+/// A record's key with its new value, or with `None` for a tombstone.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Said<Key, Value> {
     pub key: Key,
@@ -27,7 +27,7 @@ impl<Key, Value> Said<Key, Value> {
 
 macro_rules! group_records {
     ($($(#[$doc:meta])* $name:ident($key:ident, $value:ident) = $kind:literal, written in $version:expr;)*) => {
-        /// One change.
+        /// A record of `__consumer_offsets`.
         #[derive(Clone, Debug, PartialEq)]
         pub enum GroupRecord {
             $($(#[$doc])* $name(Said<$key, $value>),)*
@@ -40,10 +40,10 @@ macro_rules! group_records {
         })*
 
         impl GroupRecord {
-            /// As the key and value of a log record.
+            /// Encodes the key and value of a log record.
             ///
             /// # Errors
-            /// If a text in it is too long for Kafka's format.
+            /// If a string is too long for Kafka's format.
             pub fn to_bytes(&self) -> Result<KeyValue, EncodeError> {
                 match self {
                     $(Self::$name(said) => {
@@ -56,7 +56,7 @@ macro_rules! group_records {
             /// Reads a log record, in any version.
             ///
             /// # Errors
-            /// If it is damaged, or of a kind that this version does not know.
+            /// If the record is corrupt or of an unknown type.
             pub fn from_bytes(key: &[u8], value: Option<&[u8]>) -> Result<Self, RecordError> {
                 let mut r = Reader::new(key);
                 let kind = r.i16()?;
@@ -74,7 +74,7 @@ group_records! {
     /// A classic group.
     GroupMetadata(GroupMetadataKey, GroupMetadataValue) = 2, written in |_| 3;
     ConsumerGroupMetadata(ConsumerGroupMetadataKey, ConsumerGroupMetadataValue) = 3, written in |_| 0;
-    /// Older versions wrote it; now it is only deleted.
+    /// Written by older Kafka versions; Millstream only deletes it.
     ConsumerGroupPartitionMetadata(ConsumerGroupPartitionMetadataKey, ConsumerGroupPartitionMetadataValue) = 4, written in |_| 0;
     ConsumerGroupMember(ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataValue) = 5, written in |_| 0;
     TargetAssignmentEpoch(ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue) = 6, written in |_| 0;
@@ -83,15 +83,15 @@ group_records! {
     RegularExpression(ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue) = 16, written in |_| 0;
 }
 
-// Kafka: only version 1 can say when an offset expires; asked for by commits up to version 4.
+// Kafka: only version 1 has an expiry time, which commits up to version 4 can request.
 fn offset_version(offset: &OffsetCommitValue) -> i16 {
     if offset.expire_timestamp >= 0 { 1 } else { 4 }
 }
 
-/// Why bytes are not a record of a group.
+/// Why a group record could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordError {
-    /// A kind that this version does not know: of share and streams groups, or of a later Kafka.
+    /// An unknown record type: of share or streams groups, or of a later Kafka.
     Kind(i16),
     Message(DecodeError),
 }
@@ -105,7 +105,7 @@ impl From<DecodeError> for RecordError {
 impl std::fmt::Display for RecordError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Kind(kind) => write!(f, "a group's record of unknown kind {kind}"),
+            Self::Kind(kind) => write!(f, "a group record of unknown kind {kind}"),
             Self::Message(error) => error.fmt(f),
         }
     }

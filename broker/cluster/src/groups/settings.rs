@@ -1,4 +1,4 @@
-//! What groups are run by: the broker's settings, and what a group may have of its own.
+//! The group coordinator's settings, and per-group overrides of them.
 
 use core::net::IpAddr;
 
@@ -10,15 +10,15 @@ use crate::metadata::{Image, Overrides, ResourceKind};
 /// The broker's settings, under Kafka's names with `_` for `.` and without the word `group`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GroupSettings {
-    /// Of this broker: what is set for it, or for all, while it runs wins.
+    /// This broker's id, for finding the dynamic settings that override these.
     pub node_id: i32,
-    /// group.coordinator.rebalance.protocols names `consumer`
+    /// Whether group.coordinator.rebalance.protocols includes `consumer`.
     pub serves_consumer_protocol: bool,
     pub initial_rebalance_delay_ms: i32,
     pub min_session_timeout_ms: i32,
     pub max_session_timeout_ms: i32,
     pub max_size: i32,
-    /// The first is used by members that name none.
+    /// The first is the default for members that request none.
     pub consumer_assignors: Vec<String>,
     pub consumer_assignment_interval_ms: i32,
     pub consumer_heartbeat_interval_ms: i32,
@@ -33,11 +33,11 @@ pub struct GroupSettings {
     /// offset.metadata.max.bytes; Kafka compares it with characters
     pub offset_metadata_max: i32,
     pub consumer_bounds: Bounds,
-    /// None: every client may see every topic.
+    /// `None` means that every client may describe every topic.
     pub authorizer: Option<Authorizer>,
 }
 
-/// Between these a group may choose for itself: group.consumer.{min,max}.*
+/// The ranges within which a group may override settings: group.consumer.{min,max}.*
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Bounds {
     pub assignment_interval_ms: (i32, i32),
@@ -64,7 +64,7 @@ impl MigrationPolicy {
     }
 }
 
-/// What holds for one consumer group: its own setting within the bounds, else the broker's.
+/// A consumer group's effective timing: its own configs within the bounds, or else the broker's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConsumerTimes {
     pub heartbeat_interval_ms: i32,
@@ -72,7 +72,7 @@ pub struct ConsumerTimes {
 }
 
 impl GroupSettings {
-    /// A group's own settings are brought into the bounds, which may have changed since they were set.
+    /// A group's configs are clamped to the bounds, which may have changed since they were set.
     pub fn consumer_times(&self, group: &str, image: &Image) -> ConsumerTimes {
         let own = image.configs.of(ResourceKind::Group, group);
         let choose = |name: &str, bounds, broker| number(own, name, bounds).unwrap_or(broker);
@@ -91,7 +91,7 @@ impl GroupSettings {
         }
     }
 
-    /// Whether a client may know that there is a topic.
+    /// Whether the client is authorized to describe the topic.
     pub(super) fn may_see(&self, client: &Client, topic: &str, image: &Image) -> bool {
         let Some(authorizer) = &self.authorizer else { return true };
         let Ok(address) = client.host.trim_start_matches('/').parse::<IpAddr>() else { return false };
@@ -100,8 +100,8 @@ impl GroupSettings {
         authorizer.decide(acls, asker, Operation::Describe, Resource::topic(topic)).allows()
     }
 
-    /// How long a group waits between two assignments: as [`Self::consumer_times`], but the broker's may change while it
-    /// runs.
+    /// The minimum time between two assignments. Resolved as in [`Self::consumer_times`], but the broker's
+    /// value is dynamic.
     pub fn assignment_interval_ms(&self, group: &str, image: &Image) -> i32 {
         let bounds = self.consumer_bounds.assignment_interval_ms;
         let said = |kind, of: &str, name| number(image.configs.of(kind, of), name, bounds);
@@ -112,7 +112,7 @@ impl GroupSettings {
     }
 }
 
-/// What was set, brought into the bounds.
+/// The configured value, clamped to the bounds.
 fn number(set: Option<&Overrides>, name: &str, (low, high): (i32, i32)) -> Option<i32> {
     let number = set?.get(name)?.trim().parse::<i32>().ok()?;
     Some(number.max(low).min(high))

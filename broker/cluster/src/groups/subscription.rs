@@ -1,14 +1,14 @@
-//! Which topics a group's members are subscribed to: by name, or by a pattern that the broker matches.
+//! Regex subscriptions, which the broker matches against topic names.
 
 mod re2;
 
 use crate::metadata::Topics;
 
-/// A pattern in the syntax of RE2, as Apache Kafka's broker takes it. Only whole names match.
+/// A regex in RE2 syntax, as Apache Kafka's broker accepts it. It must match the entire name.
 #[derive(Clone, Debug)]
 pub struct TopicPattern(regex::Regex);
 
-/// Why a text is no pattern, in the words of Apache Kafka's library where it has words for it.
+/// Why a regex is invalid, in the wording of Kafka's RE2/J where it has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotAPattern(pub &'static str);
 
@@ -39,9 +39,9 @@ impl TopicPattern {
     }
 }
 
-/// The longest text that the key of a record can hold.
+/// The longest string that a record key can hold.
 const TEXT_BYTES_MAX: usize = i16::MAX as usize;
-/// A few letters can ask for a program without end: `(((x{1000}){1000}){1000})`.
+/// A short pattern can compile to a huge program: `(((x{1000}){1000}){1000})`.
 const PROGRAM_BYTES_MAX: usize = 1 << 20;
 
 impl std::fmt::Display for NotAPattern {
@@ -56,7 +56,8 @@ impl std::error::Error for NotAPattern {}
 mod tests {
     use super::*;
 
-    /// Lines of a table made by Apache Kafka's own library: the pattern, and which of these match or why it is none.
+    /// The names tested in the table, which was generated with RE2/J. Each line has a pattern and either the
+    /// matching names or the error.
     const NAMES: [&str; 7] = ["a", "b", "ab", "A", "&", "-", "]"];
     const TABLE: &str = include_str!("subscription/re2j.txt");
 
@@ -76,7 +77,7 @@ mod tests {
             };
             assert_eq!(happened.trim_end(), expected.trim_end(), "{pattern}");
         }
-        assert!(count > 90, "the table is gone");
+        assert!(count > 90, "the table is incomplete");
     }
 
     #[test]
@@ -84,7 +85,7 @@ mod tests {
         let refused = |text: &str| TopicPattern::parse(text).unwrap_err().0;
         assert_eq!(refused("(((a{1000}){1000}){1000})"), "expression is too large");
         assert_eq!(refused(&"a".repeat(40_000)), "expression is too long");
-        // Kafka takes these two; they are too large here.
+        // Kafka accepts these two, but they are too large here.
         assert_eq!(refused(r"(a{1000}){1000}"), "expression is too large");
         let deep = format!("{}a{}", "(".repeat(5_000), ")".repeat(5_000));
         assert_eq!(refused(&deep), "invalid or unsupported syntax");

@@ -1,5 +1,5 @@
-//! What nobody needs any more is looked for from time to time: offsets past their retention, groups without members and
-//! offsets, and what was committed for topics that are gone. A few groups at a time, so that nobody waits for it.
+//! Periodic cleanup of expired offsets, of groups without members and offsets, and of the offsets of deleted
+//! topics. It works on a few groups at a time, so that requests are not delayed.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -16,12 +16,12 @@ use crate::machine::Uptime;
 
 #[derive(Debug, Default)]
 pub(super) struct Sweep {
-    /// When all groups are looked at next.
+    /// When the next expiry round starts.
     next: Option<Uptime>,
-    /// The group after which to go on, of a round that is under way.
+    /// The last group processed in the current expiry round.
     expiring: Option<Name>,
     is_expiring: bool,
-    /// Topics that are gone, and how far their offsets are.
+    /// The cleanup of deleted topics that is in progress.
     forgetting: Option<Forgetting>,
 }
 
@@ -32,7 +32,7 @@ struct Forgetting {
     after: Option<Name>,
 }
 
-/// In one turn: records, and groups and offsets that are looked at.
+/// Limits per decision: records written, and groups and offsets examined.
 const RECORDS_MAX: usize = 2_000;
 const LOOKS_MAX: usize = 20_000;
 
@@ -47,7 +47,7 @@ impl Sweep {
 
     pub(super) fn forget(&mut self, topics: Vec<(String, Uuid)>, groups: &Groups, turn: &mut Turn<'_>) {
         match &mut self.forgetting {
-            // From the first group again, for all of them.
+            // Restart from the first group, for all deleted topics.
             Some(forgetting) => {
                 forgetting.topics.extend(topics);
                 forgetting.since = turn.wall.0;
@@ -58,7 +58,7 @@ impl Sweep {
         self.go_on(groups, turn);
     }
 
-    /// Its timer came up.
+    /// Continues the cleanup when the timer fires.
     pub(super) fn go_on(&mut self, groups: &Groups, turn: &mut Turn<'_>) {
         let mut left = LOOKS_MAX;
         self.forget_some(groups, &mut left, turn);
@@ -129,8 +129,8 @@ fn after<'a>(
     groups.range((from, Bound::Unbounded))
 }
 
-/// Ends the group's offsets that are past their retention, and the group itself if that leaves nothing of it. False if there is
-/// more to end than fits into this turn.
+/// Deletes the group's expired offsets, and the group if nothing is left. Returns false if the record limit
+/// was reached first.
 fn expire(name: &Name, group: &Group, turn: &mut Turn<'_>) -> bool {
     let (offsets, retention) = (&group.offsets, group.retention());
     // A streams group's offsets look like those of a group without members.

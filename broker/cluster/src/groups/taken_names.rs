@@ -1,4 +1,4 @@
-//! What clients are told who use the name of a share or streams group.
+//! Errors for requests that use the name of a share or streams group.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::ConsumerGroupHeartbeatResponse;
@@ -8,7 +8,7 @@ use super::offsets::{commit, delete};
 use super::unserved::{STREAMS, UnservedGroups};
 use super::{Answer, Command, Reply, listing};
 
-/// The answer to a command that would write under such a name, or show it as a classic group.
+/// The error reply for a command that would write under such a name or describe it as a classic group.
 pub(super) fn refusal(unserved: &UnservedGroups, command: &Command) -> Option<Answer> {
     let id = command.group()?;
     let group_type = unserved.type_of(id)?;
@@ -35,7 +35,7 @@ pub(super) fn refusal(unserved: &UnservedGroups, command: &Command) -> Option<An
             (asked.ticket, Reply::TxnOffsetCommit(commit::refused(&asked.request.offsets, not_found)))
         }
         Command::OffsetDelete(asked) => (asked.ticket, Reply::OffsetDelete(delete::refused(not_found))),
-        // Not GROUP_ID_NOT_FOUND, which callers take for a group that is already gone.
+        // Not GROUP_ID_NOT_FOUND, which callers interpret as already deleted.
         Command::DeleteGroup(asked) => (asked.ticket, Reply::DeleteGroup(ErrorCode::NON_EMPTY_GROUP)),
         Command::DescribeGroup(asked) => {
             (asked.ticket, Reply::DescribeGroup(listing::not_described(id, true, asked.version)))

@@ -1,4 +1,4 @@
-//! What scripts cannot say: records of other kinds of group, and writes above the high watermark.
+//! Tests that scripts cannot express: records of other group types, and writes above the high watermark.
 
 use protocol::ids::Uuid;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};

@@ -1,4 +1,4 @@
-//! What the groups wait for, soonest first.
+//! The group coordinator's timer queue.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -6,37 +6,37 @@ use std::rc::Rc;
 
 use crate::machine::Uptime;
 
-/// What a member has to do before its time is over.
+/// What a member must do before its deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Wait {
-    /// To be heard of.
+    /// Send a heartbeat.
     Session,
-    /// To give up what it shall not have any more.
+    /// Revoke the partitions that are no longer assigned to it.
     Revoke,
-    /// Of the classic protocol: to join again.
+    /// Rejoin (classic protocol).
     Join,
-    /// Of the classic protocol: to ask for its assignment.
+    /// Send SyncGroup (classic protocol).
     Sync,
 }
 
-/// Whose time comes.
+/// A scheduled event.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timer {
-    /// A member, or one to be, is not heard of for too long.
+    /// The session timeout of a classic member or pending member.
     Session { group: Rc<str>, member: Rc<str> },
-    /// A group's members have had their time to join.
+    /// The timeout of a classic group's join phase.
     Join(Rc<str>),
-    /// A group's members have had their time to ask for their assignments.
+    /// The timeout of a classic group's sync phase.
     Sync(Rc<str>),
-    /// A member of a consumer group has had its time.
+    /// A timeout of a consumer group's member.
     Member { group: Rc<str>, member: Rc<str>, wait: Wait },
-    /// A consumer group's patterns are looked up.
+    /// Resolve a consumer group's regexes.
     Resolve(Rc<str>),
     /// A consumer group has become a classic group.
     Downgraded { group: Rc<str>, rebalance: bool },
-    /// The next part of a group that is being deleted is due.
+    /// Delete the next part of a group that is being deleted.
     Delete(Rc<str>),
-    /// Offsets and groups that nobody needs any more are looked for.
+    /// Clean up expired offsets and groups.
     Sweep,
 }
 
@@ -50,20 +50,20 @@ impl Timers {
         self.queue.push(Reverse((at, timer)));
     }
 
-    /// The next whose time has come, with that time.
+    /// Pops the next timer that is due, with its scheduled time.
     pub(super) fn pop(&mut self, now: Uptime) -> Option<(Uptime, Timer)> {
         let Reverse((at, _)) = self.queue.peek()?;
         if *at > now { None } else { self.queue.pop().map(|Reverse(next)| next) }
     }
 
-    /// Not after the first that is really due: one that was put off is found out only when its old time comes.
+    /// Never later than the first real deadline, but possibly earlier, because a postponed alarm stays queued
+    /// at its old time.
     pub(super) fn deadline(&self) -> Option<Uptime> {
         self.queue.peek().map(|Reverse((at, _))| *at)
     }
 }
 
-/// A deadline that is put off again and again. Putting it off costs nothing: what is queued stays, and when its time comes
-/// it is queued anew.
+/// A deadline that is cheap to postpone: the queued timer stays, and is queued again when it fires early.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Alarm {
     due: Option<Uptime>,
@@ -87,7 +87,8 @@ impl Alarm {
         self.due = None;
     }
 
-    /// Its timer, queued for `at`, came up. Whether that is the deadline as it now is; it then stands no more.
+    /// Handles the timer that was queued for `at`. Returns true, and clears the alarm, if the current
+    /// deadline has passed.
     pub(super) fn rings(&mut self, at: Uptime, now: Uptime, timers: &mut Timers, timer: Timer) -> bool {
         if self.queued != Some(at) {
             return false;

@@ -1,4 +1,4 @@
-//! One decision as it is put together.
+//! The context in which the group coordinator decides one command.
 
 use super::settings::GroupSettings;
 use super::timers::Timers;
@@ -8,7 +8,7 @@ use super::{Answer, GroupRecord, Reply};
 use crate::machine::{Decision, Ticket, Timestamp, Uptime};
 use crate::metadata::Image;
 
-/// What a command is decided by, and what it has led to so far.
+/// The inputs of a decision, and the records and replies that it has produced so far.
 pub(super) struct Turn<'a> {
     pub(super) settings: &'a GroupSettings,
     pub(super) image: &'a Image,
@@ -22,12 +22,12 @@ pub(super) struct Turn<'a> {
     pub(super) answers: Vec<Answer>,
 }
 
-/// What has happened since the machine was made.
+/// Event counts since the state machine was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Generations of classic groups that were begun.
+    /// Completed rebalances of classic groups.
     pub classic_rebalances: u64,
-    /// Epochs of consumer groups.
+    /// Epoch bumps of consumer groups.
     pub consumer_rebalances: u64,
     pub offsets_expired: u64,
     pub offsets_deleted: u64,

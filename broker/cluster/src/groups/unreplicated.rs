@@ -1,5 +1,5 @@
-//! What is applied but lies above the high watermark. A read waits only for its own group's part of that, and
-//! OffsetFetch not even for that: it is answered with the offsets as they were at the high watermark.
+//! Tracks writes that are applied but above the high watermark. A read waits only for its own group's writes.
+//! OffsetFetch does not even wait for those: it returns the offsets as of the high watermark.
 
 use std::collections::VecDeque;
 
@@ -11,9 +11,9 @@ use crate::machine::{Barriers, Change, Write};
 
 #[derive(Debug, Default)]
 pub(super) struct Unreplicated {
-    /// By group: members, epochs and assignments.
+    /// By group: writes of members, epochs and assignments.
     membership: Barriers,
-    /// By group: offsets that an earlier leader may have acknowledged, so that older ones must not be shown.
+    /// By group: offsets that an earlier leader may have acknowledged, so older ones must not be returned.
     inherited_offsets: Barriers,
     /// In log order.
     undo: VecDeque<Undo>,
@@ -101,7 +101,7 @@ impl Unreplicated {
             | Command::Heartbeat(_)
             | Command::LeaveGroup(_)
             | Command::ConsumerGroupHeartbeat(_) => Some(self.membership.of(command.group()?)),
-            // They show the state in memory, much of which is in no log anyway.
+            // These report in-memory state, much of which is never logged.
             Command::ListGroups(_) | Command::DescribeGroup(_) | Command::DescribeConsumerGroup(_) => Some(0),
             _ => None,
         }
@@ -118,7 +118,7 @@ impl Unreplicated {
                 None => offsets.remove(topic, *partition),
             }
             if *was_pending {
-                // Whose it is makes no difference to a fetch.
+                // The producer id does not matter to a fetch.
                 offsets.set_pending(-1, topic, *partition, OffsetCommitValue::default());
             }
         }

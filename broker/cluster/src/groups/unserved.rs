@@ -1,5 +1,5 @@
-//! Share and streams groups that Apache Kafka wrote to the log. They are not served, but their names stay taken:
-//! Kafka cannot load a partition in which one name has records of two kinds of group.
+//! Share and streams groups that Apache Kafka wrote to the log. They are not served, but their names stay
+//! taken: Kafka cannot load a partition in which one name has records of two kinds of group.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use protocol::primitives::Reader;
 
 use super::name::Name;
 
-/// The type of each, as ListGroups names it.
+/// The group type by name, as in ListGroups.
 #[derive(Debug, Default)]
 pub(super) struct UnservedGroups(BTreeMap<Name, &'static str>);
 
@@ -19,7 +19,7 @@ const SHARE_GROUP_METADATA: i16 = 11;
 const STREAMS_GROUP_METADATA: i16 = 17;
 
 impl UnservedGroups {
-    /// Takes in the key of a record that is no [`GroupRecord`](super::GroupRecord).
+    /// Applies the key of a record that is not a [`GroupRecord`](super::GroupRecord).
     pub(super) fn apply(&mut self, key: &[u8], is_tombstone: bool) {
         let mut reader = Reader::new(key);
         let Ok(record_type) = reader.i16() else { return };

@@ -1,4 +1,5 @@
-//! What is in no log of the consumer groups: for whom they wait how long, and what they looked up.
+//! The state of consumer groups that is not logged: member deadlines, scheduled regex resolutions and cached
+//! topic hashes.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use crate::metadata::Image;
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     members: BTreeMap<Name, BTreeMap<Name, Alarms>>,
-    /// Groups whose patterns are about to be looked up, each with the client that led to it.
+    /// Groups with a scheduled regex resolution, each with the client that triggered it.
     resolving: BTreeMap<Name, Client>,
     topics: TopicsSeen,
     hashes: Hashes,
@@ -21,23 +22,23 @@ pub(super) struct Watch {
 struct Alarms {
     session: Alarm,
     revoke: Alarm,
-    /// The epoch in which it has to give something up.
+    /// The member epoch at which the pending revocation started.
     revoke_epoch: i32,
     heard: Option<Timestamp>,
-    /// Few have these.
+    /// The join and sync alarms, which only classic members need.
     classic: Option<Box<(Alarm, Alarm)>>,
 }
 
-/// Which topics there were when last looked at, in one number.
+/// A checksum of the topic ids in the image that was last checked.
 #[derive(Debug, Default)]
 struct TopicsSeen {
     at: Option<i64>,
     sum: u128,
-    /// As of which image there was another set of topics.
+    /// The image offset at which the set of topics last changed.
     changed: i64,
 }
 
-/// Topics' hashes, as of one image.
+/// Topic hashes, cached for one image.
 #[derive(Debug, Default)]
 struct Hashes {
     at: Option<i64>,
@@ -68,7 +69,7 @@ impl Watch {
         }
     }
 
-    /// The member is heard of. When it was before, if that was since the groups were read.
+    /// Records a heartbeat. Returns the time of the previous one, if there was one since the log was loaded.
     pub(super) fn heard(&mut self, group: &Name, member: &Name, wall: Timestamp) -> Option<Timestamp> {
         self.alarms(group, member).heard.replace(wall)
     }
@@ -97,7 +98,8 @@ impl Watch {
         self.members.remove(group);
     }
 
-    /// Whether the time is over for which a timer of `at` was set; if it had to do with an epoch, with that.
+    /// Handles a member's timer that was queued for `at`. If its deadline has passed, returns the member's
+    /// revocation epoch.
     pub(super) fn rings(
         &mut self,
         (group, member): (&Name, &Name),
@@ -111,7 +113,7 @@ impl Watch {
         alarms.of(wait).rings(at, now, timers, timer).then_some(epoch)
     }
 
-    /// False if that was already planned.
+    /// Returns false if a resolution was already scheduled.
     pub(super) fn plan_resolving(&mut self, group: &Name, client: &Client) -> bool {
         self.resolving.insert(group.clone(), client.clone()).is_none()
     }
@@ -124,7 +126,7 @@ impl Watch {
         self.resolving.remove(group)
     }
 
-    /// As of which image there are the topics that there are now.
+    /// The image offset at which the current set of topics was first seen.
     pub(super) fn topics_changed(&mut self, image: &Image) -> i64 {
         let seen = &mut self.topics;
         if seen.at != Some(image.offset) {
@@ -160,11 +162,11 @@ impl Watch {
         if !self.members.contains_key(group) {
             self.members.insert(group.clone(), BTreeMap::new());
         }
-        let members = self.members.get_mut(group).expect("it was put there");
+        let members = self.members.get_mut(group).expect("the group was just inserted");
         if !members.contains_key(member) {
             members.insert(member.clone(), Alarms::default());
         }
-        members.get_mut(member).expect("it was put there")
+        members.get_mut(member).expect("the member was just inserted")
     }
 }
 

@@ -1,5 +1,5 @@
-//! Settings that Kafka changes while it runs, that restrict nothing, and that have no effect here. Tools set
-//! them, so they are validated, stored and described. The broker's table says why each has no effect.
+//! Settings that are dynamic in Kafka, restrict nothing, and have no effect in Millstream. Tools set them, so
+//! they are validated, stored and described. The broker's settings table explains each.
 
 use crate::setting::Default::{self, Null, Text};
 use crate::setting::Kind::{self, Boolean, Double, Int, List, Long, Short};
@@ -8,11 +8,11 @@ use crate::setting::{Importance, Setting, Standing};
 use crate::topic_settings::TOPIC_SETTINGS;
 
 const fn inert(name: &'static str, kind: Kind, default: Default, valid: Valid) -> Setting {
-    let standing = Standing::Accepted("it means nothing to this broker");
+    let standing = Standing::Accepted("it does not apply to this broker");
     Setting { name, kind, default, valid, importance: Importance::Low, standing, doc: "" }
 }
 
-/// For one broker or for all.
+/// Can be set per broker or cluster-wide.
 #[rustfmt::skip]
 const CLUSTER_WIDE: &[Setting] = &[
     inert("background.threads", Int, Text("10"), AtLeast(1)),
@@ -44,7 +44,7 @@ const CLUSTER_WIDE: &[Setting] = &[
     inert("share.coordinator.cached.buffer.max.bytes", Int, Text("1048588"), AtLeast(524_288)),
 ];
 
-/// For one broker only, or one of its listeners.
+/// Can be set only per broker or per listener.
 #[rustfmt::skip]
 const PER_BROKER: &[Setting] = &[
     inert("sasl.kerberos.kinit.cmd", Kind::String, Text("/usr/bin/kinit"), Any),
@@ -69,7 +69,7 @@ pub(super) fn per_broker(name: &str) -> Option<Setting> {
     PER_BROKER.iter().copied().find(|setting| setting.name == name)
 }
 
-/// The default of a topic's setting that has no effect. Kafka: only the first synonym is dynamic.
+/// The broker default of a topic config that has no effect. Kafka: only the first synonym is dynamic.
 fn topic_default(name: &str) -> Option<Setting> {
     let mut inert = TOPIC_SETTINGS.iter().filter(|topic| topic.setting.standing != Standing::Honoured);
     inert.find_map(|topic| {

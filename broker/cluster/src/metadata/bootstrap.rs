@@ -1,4 +1,4 @@
-//! What a fresh cluster's metadata begins with, and who writes it.
+//! The bootstrap records of a new cluster, and the controller's registration.
 
 use protocol::ids::Uuid;
 use protocol::messages::register_controller_record::{ControllerEndpoint, ControllerFeature};
@@ -12,14 +12,15 @@ use super::features::{ELIGIBLE_LEADER_REPLICAS, Feature, METADATA_VERSION, level
 use super::metadata_version::TRANSACTIONS_SINCE;
 use super::record::MetadataRecord;
 
-/// The first records of a cluster, in one transaction as Kafka writes them. `features` with their initial levels:
-/// [`FEATURES`](super::features::FEATURES), or fewer if some of them must not be offered. Level 0 means absent.
+/// The first records of a cluster, in one transaction as Kafka writes them. `features` holds the initial
+/// levels: [`FEATURES`](super::features::FEATURES), or fewer if some must not be offered. Level 0 means
+/// absent.
 pub fn records(features: &[Feature]) -> Vec<MetadataRecord> {
     let present = features.iter().filter(|feature| feature.initial > 0);
     of(present.map(|feature| level_record(feature.name, feature.initial)).collect())
 }
 
-/// As `records`, of a cluster that was told what to begin with: levels of features, users.
+/// As `records`, for a cluster formatted with its own initial records, such as feature levels and users.
 pub fn of(told: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
     let level = |name: &str| {
         let is_it =
@@ -32,7 +33,7 @@ pub fn of(told: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
     let (has_transactions, has_elr) =
         (level(METADATA_VERSION) >= TRANSACTIONS_SINCE, level(ELIGIBLE_LEADER_REPLICAS) > 0);
     let mut records = told;
-    // Kafka: with eligible leader replicas the cluster must have a say about min.insync.replicas.
+    // Kafka: ELR requires a cluster-wide min.insync.replicas.
     if has_elr {
         records.push(MetadataRecord::Config(ConfigRecord {
             resource_type: ResourceKind::Broker.code(),
@@ -49,7 +50,7 @@ pub fn of(told: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
     records
 }
 
-/// A controller's introduction, written when it starts to lead.
+/// A controller's registration, written when it becomes the leader.
 pub fn register_controller(id: i32, incarnation_id: Uuid, endpoints: &[Endpoint]) -> MetadataRecord {
     let endpoint = |it: &Endpoint| ControllerEndpoint {
         name: it.listener.clone(),

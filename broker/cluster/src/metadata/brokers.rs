@@ -1,4 +1,4 @@
-//! Brokers that registered.
+//! Broker registrations.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use protocol::messages::{BrokerRegistrationChangeRecord, RegisterBrokerRecord};
 
 use super::topics::{Partition, directory};
 
-/// A broker, alive or not: it stays registered until somebody removes it.
+/// A registered broker, alive or not. It stays registered until it is explicitly unregistered.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Broker {
     pub id: i32,
@@ -16,14 +16,14 @@ pub struct Broker {
     pub epoch: i64,
     pub incarnation_id: Uuid,
     pub endpoints: Vec<Endpoint>,
-    /// Ranges of levels it can run with, by feature.
+    /// The supported range of levels for each feature.
     pub features: BTreeMap<String, (i16, i16)>,
     pub rack: Option<String>,
-    /// Not to be given any leadership; clients are not told of it.
+    /// A fenced broker cannot lead and is hidden from clients.
     pub is_fenced: bool,
     pub is_in_controlled_shutdown: bool,
     pub log_dirs: Vec<Uuid>,
-    /// Directories that get no new replicas. `None`: never said.
+    /// Directories that get no new replicas. `None` if never reported.
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
 }
 
@@ -36,7 +36,7 @@ pub struct Endpoint {
     pub protocol: SecurityProtocol,
 }
 
-/// How a connection is secured, with the number Kafka gives it.
+/// A listener's security protocol, with Kafka's code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SecurityProtocol {
     Plaintext = 0,
@@ -46,7 +46,7 @@ pub enum SecurityProtocol {
 }
 
 impl Broker {
-    /// Able to lead: neither fenced nor on its way out.
+    /// Whether the broker can lead: it is neither fenced nor in controlled shutdown.
     pub fn is_active(&self) -> bool {
         !self.is_fenced && !self.is_in_controlled_shutdown
     }
@@ -55,8 +55,8 @@ impl Broker {
         self.endpoints.iter().find(|endpoint| endpoint.listener == listener)
     }
 
-    /// Whether a replica can be served that is said to be in this directory. Kafka: so can one that is not said to be
-    /// anywhere, and whatever a broker has that names no directories.
+    /// Whether a replica assigned to this directory is online. Kafka: an unassigned replica is online, as is
+    /// every replica of a broker that registered no directories.
     pub fn has_online_dir(&self, dir: Uuid) -> bool {
         match dir {
             directory::MIGRATING | directory::UNASSIGNED => true,
@@ -65,12 +65,12 @@ impl Broker {
         }
     }
 
-    /// Whether it can serve its replica of a partition.
+    /// Whether the broker's replica of the partition is in an online directory.
     pub fn has_replica(&self, partition: &Partition) -> bool {
         partition.directory_of(self.id).is_some_and(|dir| self.has_online_dir(dir))
     }
 
-    /// Some directory takes new replicas.
+    /// Whether any directory accepts new replicas.
     pub fn has_uncordoned_dir(&self) -> bool {
         match &self.cordoned_log_dirs {
             None => true,
@@ -96,7 +96,7 @@ impl Broker {
         })
     }
 
-    /// The record that says all of this.
+    /// The record that recreates this registration.
     pub fn to_record(&self) -> RegisterBrokerRecord {
         let endpoint = |it: &Endpoint| BrokerEndpoint {
             name: it.listener.clone(),
@@ -124,7 +124,7 @@ impl Broker {
         }
     }
 
-    /// False if the record makes no sense.
+    /// Returns false if the record is invalid.
     pub(super) fn change(&mut self, record: &BrokerRegistrationChangeRecord) -> bool {
         match record.fenced {
             0 => (),
@@ -132,7 +132,7 @@ impl Broker {
             -1 => self.is_fenced = false,
             _ => return false,
         }
-        // Kafka: there is no way back from a controlled shutdown but to register again.
+        // Kafka: only a new registration ends a controlled shutdown.
         match record.in_controlled_shutdown {
             0 => (),
             1 => self.is_in_controlled_shutdown = true,
@@ -166,12 +166,12 @@ impl SecurityProtocol {
         self as i16
     }
 
-    /// With TLS.
+    /// Whether the protocol uses TLS.
     pub const fn is_encrypted(self) -> bool {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
-    /// Whoever comes has to log in by SASL.
+    /// Whether clients must authenticate with SASL.
     pub const fn wants_login(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
@@ -189,7 +189,7 @@ impl SecurityProtocol {
         }
     }
 
-    /// By name, in either case.
+    /// Parses the name, ignoring case.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name))
     }

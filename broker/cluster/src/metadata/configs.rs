@@ -1,4 +1,4 @@
-//! What was set for a topic, a broker, a group or client metrics, and what follows from it.
+//! The dynamic configs of topics, brokers, groups and client metrics, and the resolution of effective values.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use crate::group_settings::{GROUP_SETTINGS, GroupSetting};
 use crate::setting::{Kind, Setting, Value};
 use crate::topic_settings::{Synonym, TOPIC_SETTINGS, TopicSetting};
 
-/// What can be configured, with the number Kafka gives it.
+/// A config resource type, with Kafka's code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ResourceKind {
     Topic = 2,
@@ -31,14 +31,14 @@ impl ResourceKind {
     }
 }
 
-/// Where a value comes from, with the number DescribeConfigs gives it.
+/// The source of a config value, with its code in DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
     Topic = 1,
     DynamicBroker = 2,
-    /// Set while running, for all brokers.
+    /// The dynamic cluster-wide default.
     DynamicDefault = 3,
-    /// Given to the broker at its start.
+    /// The broker's static configuration.
     Static = 4,
     Default = 5,
     BrokerLogger = 6,
@@ -52,7 +52,8 @@ impl Source {
     }
 }
 
-/// Settings that were set, with the text they were set to. Sorted by name; small, because there is one per topic.
+/// Explicitly set configs with their unparsed values, sorted by name. Compact, because every topic may have
+/// one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Overrides(Vec<(Box<str>, Box<str>)>);
 
@@ -102,7 +103,8 @@ impl<'a> FromIterator<(&'a str, &'a str)> for Overrides {
     }
 }
 
-/// The overrides of every resource. A broker's are kept under its id, those of all brokers under the empty name.
+/// The overrides of every resource. A broker's are stored under its id, the cluster-wide defaults under the
+/// empty name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Configs(BTreeMap<ResourceKind, BTreeMap<Box<str>, Overrides>>);
 
@@ -149,30 +151,30 @@ impl Configs {
     }
 }
 
-/// The places where a topic's or a group's setting, or one of client metrics, may have been set, nearest first.
+/// The layers in which a topic, group or client metrics config may be set, most specific first.
 #[derive(Clone, Copy, Debug)]
 pub struct Layers<'a> {
     pub own: Option<&'a Overrides>,
-    /// What `own` counts as: [`Source::Topic`], [`Source::Group`] or [`Source::ClientMetrics`].
+    /// The source reported for `own`: [`Source::Topic`], [`Source::Group`] or [`Source::ClientMetrics`].
     pub own_source: Source,
     pub broker: Option<&'a Overrides>,
     pub all_brokers: Option<&'a Overrides>,
-    /// What the broker was started with, defaults left out.
+    /// The broker's static configuration, without defaults.
     pub statics: &'a Overrides,
 }
 
-/// One line of a DescribeConfigs answer.
+/// One entry of a DescribeConfigs response.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Described {
     pub name: String,
-    /// `None`: no value, or one that must not be shown.
+    /// `None` if the value is unset or sensitive.
     pub value: Option<String>,
     pub source: Source,
-    /// `None` for what only a plug-in knows.
+    /// `None` for a setting that only a plug-in knows.
     pub kind: Option<Kind>,
     pub is_sensitive: bool,
     pub is_read_only: bool,
-    /// Everything that could apply, nearest first.
+    /// All values that could apply, most specific first.
     pub synonyms: Vec<DescribedSynonym>,
     pub doc: &'static str,
 }
@@ -185,18 +187,18 @@ pub struct DescribedSynonym {
 }
 
 impl<'a> Layers<'a> {
-    /// What a topic's setting is and where that was said; the text as it was written, in the topic's unit. No text:
-    /// unset and without a default.
+    /// A topic config's effective value and its source. The value is unparsed, but converted to the topic
+    /// config's unit. It is `None` if the config is unset and has no default.
     pub fn resolve(&self, topic: &TopicSetting) -> (Option<Cow<'a, str>>, Source) {
         self.look_up(&topic.setting, topic.synonyms)
     }
 
-    /// As [`Layers::resolve`] of a group's setting.
+    /// As [`Layers::resolve`], for a group config.
     pub fn resolve_group(&self, group: &GroupSetting) -> (Option<Cow<'a, str>>, Source) {
         self.look_up(&group.setting, group.synonyms)
     }
 
-    /// What holds of a broker's own setting, whoever's layers these are.
+    /// The effective value of a broker setting. `own` is ignored.
     pub fn of_broker(&self, setting: &Setting) -> Option<Value> {
         let mut texts = self.broker_layers().filter_map(|(set, _)| set.get(setting.name));
         texts.find_map(|text| setting.parse(text).ok()).or_else(|| setting.default_value())
@@ -216,21 +218,21 @@ impl<'a> Layers<'a> {
         (setting.default_text().map(Cow::Borrowed), Source::Default)
     }
 
-    /// What DescribeConfigs answers for a topic, by name.
+    /// The DescribeConfigs entries of a topic, sorted by name.
     pub fn describe_topic(&self) -> Vec<Described> {
         let is_shown = |topic: &&TopicSetting| !topic.is_internal || self.resolve(topic).0.is_some();
         let shown = TOPIC_SETTINGS.iter().filter(is_shown);
         self.describe_all(shown.map(|topic| (&topic.setting, topic.synonyms)))
     }
 
-    /// What DescribeConfigs answers for a group, by name.
+    /// The DescribeConfigs entries of a group, sorted by name.
     pub fn describe_group(&self) -> Vec<Described> {
         let is_set = |name: &str| self.own.is_some_and(|own| own.get(name).is_some());
         let shown = GROUP_SETTINGS.iter().filter(|group| !group.is_internal || is_set(group.setting.name));
         self.describe_all(shown.map(|group| (&group.setting, group.synonyms)))
     }
 
-    /// What DescribeConfigs answers for client metrics, by name.
+    /// The DescribeConfigs entries of a client metrics resource, sorted by name.
     pub fn describe_client_metrics(&self) -> Vec<Described> {
         self.describe_all(CLIENT_METRICS_SETTINGS.iter().map(|setting| (setting, [].as_slice())))
     }
@@ -247,7 +249,7 @@ impl<'a> Layers<'a> {
 
     fn describe(&self, setting: &Setting, synonyms: &[Synonym]) -> Described {
         let name = setting.name;
-        // Kafka: the value is answered in its plain form, whatever it was written as.
+        // Kafka: the value is returned in normalized form.
         let value = self.look_up(setting, synonyms).0.map(|text| match setting.parse(&text) {
             Ok(value) => value.to_string(),
             Err(_) => text.into_owned(),
@@ -260,7 +262,7 @@ impl<'a> Layers<'a> {
         Described {
             name: name.to_owned(),
             value,
-            // Kafka: says "default" even where the value comes from a synonym that is not listed.
+            // Kafka: reports the default source even if the value comes from a synonym that is not listed.
             source: synonyms.first().map_or(Source::Default, |nearest| nearest.source),
             kind: Some(setting.kind),
             is_sensitive: setting.kind.is_sensitive(),
@@ -270,7 +272,7 @@ impl<'a> Layers<'a> {
         }
     }
 
-    // Kafka: what comes before the first mention of the main synonym is left out, so that log.retention.hours alone is
+    // Kafka: entries before the first one for the main synonym are omitted, so log.retention.hours alone is
     // not listed.
     fn described_synonyms(&self, synonyms: &[Synonym]) -> Vec<DescribedSynonym> {
         let Some(main) = synonyms.first() else { return Vec::new() };

@@ -1,6 +1,6 @@
-//! Control records of the metadata log: who leads it, which version of the quorum's own rules holds, who may vote.
+//! Control records of the metadata log: leader changes, the KRaft version and the voters.
 //!
-//! They are in the log for whoever reads it with Kafka's eyes; the image does not need them.
+//! They are written for Apache Kafka and its tools. The image does not need them.
 
 use bytes::Bytes;
 use protocol::ids::Uuid;
@@ -12,7 +12,7 @@ use protocol::messages::{
 
 use super::brokers::Endpoint;
 
-/// The feature that says how the quorum itself works: 1 allows voters to come and go.
+/// The `kraft.version` level that Millstream writes. Level 1 allows the voter set to change.
 pub const KRAFT_VERSION: i16 = 1;
 
 /// Key and value of a record in a control batch.
@@ -37,7 +37,7 @@ const SNAPSHOT_FOOTER: i16 = 4;
 const KRAFT_VERSION_TYPE: i16 = 5;
 const KRAFT_VOTERS: i16 = 6;
 
-/// What the quorum says of itself, as it was written. Both are missing where the voters are those of the configuration.
+/// The quorum's KRaft version and voters records, as written. Both are absent for a static quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Quorum {
     kraft_version: Option<ControlRecord>,
@@ -45,12 +45,12 @@ pub struct Quorum {
 }
 
 impl Quorum {
-    /// A new cluster's, of one node.
+    /// The quorum of a new single-node cluster.
     pub fn of(voter: &Voter) -> Self {
         Self { kraft_version: Some(kraft_version()), voters: Some(voters(voter)) }
     }
 
-    /// Takes in a control record of the log or of a snapshot, if it is about the quorum.
+    /// Applies a control record from the log or a snapshot, if it concerns the quorum.
     pub fn note(&mut self, key: &[u8], value: &[u8]) {
         let place = match key {
             [_, _, a, b] if i16::from_be_bytes([*a, *b]) == KRAFT_VERSION_TYPE => &mut self.kraft_version,
@@ -61,7 +61,7 @@ impl Quorum {
             Some(ControlRecord { key: Bytes::copy_from_slice(key), value: Bytes::copy_from_slice(value) });
     }
 
-    /// Otherwise they are those of the configuration.
+    /// Whether the log lists the voters. If not, they come from the configuration.
     pub fn names_voters(&self) -> bool {
         self.voters.is_some()
     }
@@ -71,8 +71,8 @@ impl Quorum {
         if self.names_voters() { KRAFT_VERSION } else { 0 }
     }
 
-    /// What is to be written if a voter has its log in another directory than was said: Apache Kafka would wait there for a
-    /// leader for ever.
+    /// The voters record to write if a voter's log is in a different directory than recorded. Without it,
+    /// Apache Kafka would wait forever for a leader.
     pub fn moved(&self, id: i32, directory_id: Uuid) -> Option<ControlRecord> {
         let mut said = VotersRecord::from_bytes(&self.voters.as_ref()?.value, 0).ok()?;
         let voter = said.voters.iter_mut().find(|voter| voter.voter_id == id)?;
@@ -85,12 +85,12 @@ impl Quorum {
     }
 }
 
-/// What a log begins with, in one control batch.
+/// The first control batch of a log.
 pub fn head_of_log(leader: i32, quorum: &Quorum) -> Vec<ControlRecord> {
     std::iter::once(leader_change(leader)).chain(quorum.records()).collect()
 }
 
-/// What a lone voter writes each time it becomes leader, which is each time it starts.
+/// The record that a single voter writes whenever it becomes leader, which is at every start.
 pub fn leader_change(leader: i32) -> ControlRecord {
     // Kafka: version 0 even where voters have directories.
     let voter = leader_change_message::Voter { voter_id: leader, ..Default::default() };
@@ -103,13 +103,13 @@ pub fn leader_change(leader: i32) -> ControlRecord {
     control(LEADER_CHANGE, &message)
 }
 
-/// What a snapshot begins with, in one control batch.
+/// The first control batch of a snapshot.
 pub fn head_of_snapshot(last_timestamp_ms: i64, quorum: &Quorum) -> Vec<ControlRecord> {
     let header = SnapshotHeaderRecord { version: 0, last_contained_log_timestamp: last_timestamp_ms };
     std::iter::once(control(SNAPSHOT_HEADER, &header)).chain(quorum.records()).collect()
 }
 
-/// What a snapshot ends with, in a control batch of its own.
+/// The last record of a snapshot, in its own control batch.
 pub fn foot_of_snapshot() -> ControlRecord {
     control(SNAPSHOT_FOOTER, &SnapshotFooterRecord { version: 0 })
 }
@@ -137,7 +137,7 @@ fn voters(voter: &Voter) -> ControlRecord {
 fn control<M: Message>(kind: i16, message: &M) -> ControlRecord {
     const KEY_VERSION: i16 = 0;
     let key = [KEY_VERSION.to_be_bytes(), kind.to_be_bytes()].concat();
-    let value = message.to_bytes(0).expect("version 0 can say all of this");
+    let value = message.to_bytes(0).expect("version 0 can encode every field");
     ControlRecord { key: key.into(), value }
 }
 
@@ -182,8 +182,8 @@ mod tests {
         snapshot.iter().for_each(|record| read.note(&record.key, &record.value));
         assert_eq!(read, quorum, "kept as it was written");
         assert_eq!((read.moved(1, directory_id), read.moved(2, Uuid::ONE)), (None, None));
-        let moved = read.moved(1, Uuid::ONE).expect("it is said anew");
+        let moved = read.moved(1, Uuid::ONE).expect("a new voters record is produced");
         read.note(&moved.key, &moved.value);
-        assert_eq!(read, Quorum::of(&Voter { directory_id: Uuid::ONE, ..voter }), "and nothing else");
+        assert_eq!(read, Quorum::of(&Voter { directory_id: Uuid::ONE, ..voter }), "only the directory id changed");
     }
 }

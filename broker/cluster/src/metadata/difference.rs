@@ -1,4 +1,5 @@
-//! How one image becomes another: for a node that was so far behind that it got a snapshot instead of the records between.
+//! The difference between two images as records, for a node that fell so far behind that it received a
+//! snapshot.
 
 use std::collections::BTreeSet;
 
@@ -10,12 +11,13 @@ use protocol::messages::{
 use super::{Image, MetadataRecord, Topic, features};
 
 impl Image {
-    /// Records that turn this image into `to`, offsets aside. None of them is refused.
+    /// The records that turn this image into `to`, except for the offset. Applying them never fails.
     pub fn changes_to(&self, to: &Self) -> Vec<MetadataRecord> {
         let mut changes = self.feature_changes(to);
         changes.extend(self.removals(to));
         changes.extend(self.topic_changes(to));
-        // Order: a broker serves requests after each removal of a topic, and must not do so with half of the ACLs changed.
+        // Order: a broker serves requests after each topic removal, and must not do so with only some of the
+        // ACLs changed.
         changes.extend(self.security_removals(to));
         let rest = to.records().filter(|record| match record {
             MetadataRecord::FeatureLevel(_) | MetadataRecord::Topic(_) | MetadataRecord::Partition(_) => {
@@ -74,7 +76,7 @@ impl Image {
         for token_id in from.tokens.keys().filter(|id| !to.tokens.contains_key(*id)) {
             gone.push(R::RemoveDelegationToken(RemoveDelegationTokenRecord { token_id: token_id.clone() }));
         }
-        // To remove one that is set again right afterwards does no harm.
+        // Removing a quota that is set again right afterwards is harmless.
         gone.extend(from.quota_records().filter_map(|record| match record {
             R::ClientQuota(quota) => Some(R::ClientQuota(ClientQuotaRecord { remove: true, ..quota })),
             _ => None,

@@ -1,12 +1,12 @@
-//! Features: what this version can run with, and what a fresh cluster starts at.
+//! The supported feature levels, and the initial levels of a new cluster.
 
 use super::control;
 use super::metadata_version::METADATA_VERSION_MAX;
 use super::record::MetadataRecord;
 use protocol::messages::FeatureLevelRecord;
 
-/// A feature's name, the levels that this version can run at, and the one a fresh cluster begins with: that of Kafka 4.3, so
-/// that this release can take its data over, too. `kafka-features.sh upgrade` raises it.
+/// A feature's name, supported range and initial level. The initial level is that of Kafka 4.3, so that this
+/// release can also take over the data. `kafka-features.sh upgrade` raises it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Feature {
     pub name: &'static str,
@@ -18,8 +18,8 @@ pub struct Feature {
 pub const METADATA_VERSION: &str = "metadata.version";
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 
-/// Kafka 4.4's features but for `kraft.version`, which is no record of the metadata but a control record of its log.
-/// In the order in which Kafka writes them.
+/// Kafka 4.4's features, in the order in which Kafka writes them. `kraft.version` is missing because it is
+/// stored in a control record.
 pub const FEATURES: &[Feature] = &[
     Feature { name: METADATA_VERSION, min: 7, max: METADATA_VERSION_MAX, initial: 30 },
     Feature { name: ELIGIBLE_LEADER_REPLICAS, min: 0, max: 1, initial: 1 },
@@ -29,11 +29,11 @@ pub const FEATURES: &[Feature] = &[
     Feature { name: "transaction.version", min: 0, max: 2, initial: 2 },
 ];
 
-/// The quorum's own rules, as a feature: what brokers and controllers register with and ApiVersions lists.
+/// The KRaft protocol version, as the feature that nodes register with and ApiVersions lists.
 pub const KRAFT_VERSION: Feature =
     Feature { name: "kraft.version", min: 0, max: control::KRAFT_VERSION, initial: control::KRAFT_VERSION };
 
-/// All features with the levels that this version can run at.
+/// All features with their supported ranges.
 pub fn supported() -> impl Iterator<Item = &'static Feature> {
     std::iter::once(&KRAFT_VERSION).chain(FEATURES)
 }

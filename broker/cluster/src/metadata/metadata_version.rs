@@ -1,5 +1,5 @@
-//! What a cluster's finalised `metadata.version` implies for its records: in which version each is written, and what it
-//! cannot say there. A release of Apache Kafka that knows this metadata version, and nothing newer, reads them all.
+//! How the finalized `metadata.version` determines the version of each record and the fields that must be
+//! omitted. Any Apache Kafka release that supports the metadata version can then read every record.
 
 use protocol::messages::{
     BrokerRegistrationChangeRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord,
@@ -7,36 +7,37 @@ use protocol::messages::{
 
 use super::record::MetadataRecord;
 
-/// Kafka 3.3. Below it there was no such feature, and no release that reads today's records.
+/// Kafka 3.3. Earlier releases lack this feature and cannot read today's records.
 pub const METADATA_VERSION_MIN: i16 = 7;
 /// The newest that this version can read: Kafka 4.4.
 pub const METADATA_VERSION_MAX: i16 = 33;
 
-/// Several batches may count as one: 3.6-IV1.
+/// Metadata transactions: 3.6-IV1.
 pub(super) const TRANSACTIONS_SINCE: i16 = 13;
-/// A registration tells a broker that migrates from ZooKeeper: 3.4-IV0.
+/// The ZooKeeper migration flag in broker registrations: 3.4-IV0.
 const MIGRATION_SINCE: i16 = 8;
-/// Brokers name their directories, and replicas where they lie: 3.7-IV2.
+/// Directory ids in registrations and replica assignments: 3.7-IV2.
 pub(crate) const DIRECTORIES_SINCE: i16 = 17;
-/// Replicas that left the in-sync set with everything acknowledged: 4.0-IV1.
+/// Eligible leader replicas (ELR): 4.0-IV1.
 pub(crate) const ELIGIBLE_LEADERS_SINCE: i16 = 23;
-/// ACLs for networks: 4.4-IV1.
+/// CIDR hosts in ACLs: 4.4-IV1.
 pub(crate) const NETWORKS_SINCE: i16 = 32;
-/// A controller's registration can be taken back: 4.4-IV2.
+/// Unregistering controllers: 4.4-IV2.
 pub(crate) const CONTROLLERS_GO_SINCE: i16 = 33;
-/// Directories that take no new replicas: 4.3-IV0.
+/// Cordoned log directories: 4.3-IV0.
 const CORDONED_SINCE: i16 = 30;
 
-/// Those from which on records say what older ones cannot, by Kafka's own list. Going back below one may lose something.
+/// The levels that changed the metadata format, from Kafka's list. A downgrade below one of them may lose
+/// metadata.
 const METADATA_CHANGED: [i16; 10] = [7, 8, 11, 13, 14, 17, 23, 30, 32, 33];
 
-/// Whether a cluster may go back from one metadata version to an older one without losing anything that was said since.
+/// Whether a downgrade from `from` to `to` loses no metadata.
 pub(crate) fn is_lossless(from: i16, to: i16) -> bool {
     !METADATA_CHANGED.iter().any(|level| (to + 1..=from).contains(level))
 }
 
 impl MetadataRecord {
-    /// Leaves out what a cluster of this metadata version cannot say.
+    /// Clears the fields that this metadata version cannot encode.
     pub fn lower_to(&mut self, metadata_version: i16) {
         match self {
             Self::RegisterBroker(it) => lower_registration(it, metadata_version),
@@ -95,7 +96,7 @@ pub(super) fn registration_version(metadata_version: i16) -> i16 {
     }
 }
 
-/// Of a partition, and of a change of one.
+/// The version of `PartitionRecord` and `PartitionChangeRecord`.
 pub(super) fn partition_version(metadata_version: i16) -> i16 {
     match metadata_version {
         ELIGIBLE_LEADERS_SINCE.. => 2,
@@ -110,7 +111,7 @@ mod tests {
 
     use super::*;
 
-    /// Frame, kind and version of the record.
+    /// The frame version, record type and record version.
     fn head(record: &MetadataRecord, metadata_version: i16) -> [u8; 3] {
         let mut record = record.clone();
         record.lower_to(metadata_version);
@@ -140,7 +141,8 @@ mod tests {
             last_known_elr: Some(vec![1]),
             ..PartitionChangeRecord::default()
         });
-        // Metadata version; versions of the three records, as Apache Kafka's own table has them.
+        // Metadata version, registration record version and partition record version, from Apache Kafka's
+        // table.
         for (metadata_version, registration, of_partition) in [
             (7, 1, 0),
             (8, 2, 0),

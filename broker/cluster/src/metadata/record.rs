@@ -1,7 +1,7 @@
-//! Every change to the metadata, as Kafka writes it to `__cluster_metadata`.
+//! The records of `__cluster_metadata`, in Kafka's format.
 //!
-//! A record's value is a frame: the frame's own version, the kind of record, the record's version (all varints), then the
-//! record.
+//! A record's value is a frame: the frame's own version, the kind of record, the record's version (all
+//! varints), then the record.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ use super::metadata_version::{METADATA_VERSION_MAX, partition_version, registrat
 
 const FRAME_VERSION: u32 = 1;
 
-/// One change. Kinds that only ZooKeeper's time knew are missing; so is "no change" in content, though it is a record.
+/// A metadata record. Types used only with ZooKeeper are omitted.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MetadataRecord {
     RegisterBroker(RegisterBrokerRecord),
@@ -45,10 +45,10 @@ pub enum MetadataRecord {
     UnregisterController(UnregisterControllerRecord),
 }
 
-/// Why bytes are not a metadata record.
+/// Why a metadata record could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordError {
-    /// A frame that a later Kafka writes.
+    /// A frame version of a later Kafka.
     Frame(u32),
     /// A kind of record that this version does not know.
     Kind(u32),
@@ -58,18 +58,18 @@ pub enum RecordError {
 }
 
 impl MetadataRecord {
-    /// The frame with the record in it, as the value of a log record of the newest metadata version.
+    /// Encodes the framed record for the newest metadata version.
     pub fn to_bytes(&self) -> Bytes {
         self.to_bytes_of(METADATA_VERSION_MAX)
     }
 
-    /// As `to_bytes`, of any metadata version.
+    /// As `to_bytes`, for any metadata version.
     ///
     /// # Panics
-    /// If the record says what that version cannot say; see [`MetadataRecord::lower_to`].
+    /// If the record has fields that this version cannot encode; see [`MetadataRecord::lower_to`].
     pub fn to_bytes_of(&self, metadata_version: i16) -> Bytes {
         let mut w = Writer::new();
-        self.encode(&mut w, metadata_version).expect("each record is written in a version that can say it");
+        self.encode(&mut w, metadata_version).expect("the record's version can encode all its fields");
         w.into_bytes()
     }
 
@@ -163,7 +163,7 @@ fn write<M: Message>(w: &mut Writer, message: &M, version: i16) -> Result<(), En
     message.encode(w, version)
 }
 
-// Kafka: writes the first version that can say what is to be said.
+// Kafka: uses the lowest version that can encode the record.
 fn registration_change_version(record: &BrokerRegistrationChangeRecord) -> i16 {
     if record.cordoned_log_dirs.is_some() {
         3

@@ -1,4 +1,4 @@
-//! Who may do what, who is who, and how much of it.
+//! The image's ACLs, SCRAM credentials, delegation tokens and client quotas.
 
 use std::collections::BTreeMap;
 
@@ -15,15 +15,15 @@ pub struct Security {
     pub scram: BTreeMap<(String, i8), UserScramCredentialRecord>,
     /// By token id.
     pub tokens: BTreeMap<String, DelegationTokenRecord>,
-    /// By whom they hold for, then by what they limit.
+    /// By entity, then by quota key.
     pub quotas: BTreeMap<QuotaEntity, BTreeMap<String, f64>>,
 }
 
-/// Pairs such as user and name; no name stands for everybody else.
+/// Pairs of entity type and name. A `None` name is the default entity.
 pub type QuotaEntity = Vec<(String, Option<String>)>;
 
 impl Security {
-    /// What was to be removed must be there.
+    /// Applies a security record. Removing something that does not exist is an error.
     pub(super) fn change(&mut self, record: &MetadataRecord) -> Result<(), String> {
         use MetadataRecord as R;
         let gone = |found: bool| if found { Ok(()) } else { Err(format!("nothing to remove: {record:?}")) };
@@ -49,7 +49,7 @@ impl Security {
                 self.change_quota(it);
                 Ok(())
             }
-            other => Err(format!("not about security: {other:?}")),
+            other => Err(format!("not a security record: {other:?}")),
         }
     }
 

@@ -1,10 +1,10 @@
-//! A topic's settings as values, for those who act on them.
+//! A topic's effective configuration as typed values.
 
 use super::configs::Layers;
 use crate::setting::Value;
 use crate::topic_settings::{self, TopicSetting};
 
-/// Every setting that holds for a topic. Names are Kafka's.
+/// The effective configs of a topic, under Kafka's names.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicConfig {
     pub segment_bytes: i32,
@@ -25,7 +25,7 @@ pub struct TopicConfig {
     pub max_compaction_lag_ms: i64,
     pub file_delete_delay_ms: i64,
     pub min_cleanable_dirty_ratio: f64,
-    /// Neither this nor the next: kept for ever.
+    /// If neither this nor `cleanup_compact` is set, records are kept forever.
     pub cleanup_delete: bool,
     pub cleanup_compact: bool,
     pub unclean_leader_election_enable: bool,
@@ -97,8 +97,8 @@ impl TopicConfig {
     }
 }
 
-/// Values of the right type, because texts are checked before they are recorded. One that a later version wrote and this
-/// one cannot read counts as not set.
+/// Reads typed values. Values are validated before they are recorded; one that a later version wrote and this
+/// one cannot parse counts as unset.
 struct Read<'a>(&'a Layers<'a>);
 
 impl Read<'_> {
@@ -107,30 +107,30 @@ impl Read<'_> {
     }
 
     fn value_if_set(&self, name: &str) -> Option<Value> {
-        let topic: &TopicSetting = topic_settings::find(name).expect("named in the table of topic settings");
+        let topic: &TopicSetting = topic_settings::find(name).expect("the setting is in TOPIC_SETTINGS");
         let set = self.0.resolve(topic).0.and_then(|text| topic.setting.parse(&text).ok());
         set.or_else(|| topic.setting.default_value())
     }
 
     fn long(&self, name: &str) -> i64 {
-        self.value(name).as_i64().expect("a whole number in the table")
+        self.value(name).as_i64().expect("the setting is an integer")
     }
 
     fn int(&self, name: &str) -> i32 {
-        i32::try_from(self.long(name)).expect("an int in the table")
+        i32::try_from(self.long(name)).expect("the setting has type int")
     }
 
     fn int_if_set(&self, name: &str) -> Option<i32> {
-        let value = self.value_if_set(name)?.as_i64().expect("a whole number in the table");
-        Some(i32::try_from(value).expect("an int in the table"))
+        let value = self.value_if_set(name)?.as_i64().expect("the setting is an integer");
+        Some(i32::try_from(value).expect("the setting has type int"))
     }
 
     fn double(&self, name: &str) -> f64 {
-        self.value(name).as_f64().expect("a double in the table")
+        self.value(name).as_f64().expect("the setting has type double")
     }
 
     fn boolean(&self, name: &str) -> bool {
-        self.value(name).as_bool().expect("a boolean in the table")
+        self.value(name).as_bool().expect("the setting has type boolean")
     }
 
     fn compression_type(&self) -> CompressionType {

@@ -1,4 +1,4 @@
-//! Topics and their partitions. Small in memory: every core has all of them.
+//! Topics and their partitions. The representation is compact, because every core holds all of them.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -9,20 +9,20 @@ use protocol::messages::{PartitionChangeRecord, PartitionRecord, TopicRecord};
 
 use super::record::MetadataRecord;
 
-/// "Nobody": a partition without a leader.
+/// The leader id of a partition without a leader.
 pub const NO_LEADER: i32 = -1;
-/// In a change record: the leader stays who it is.
+/// The leader id in a change record that keeps the current leader.
 pub const NO_LEADER_CHANGE: i32 = -2;
 
 /// Reserved directory ids, as Kafka uses them.
 pub mod directory {
     use protocol::ids::Uuid;
 
-    /// Not said, because the record is older than directories.
+    /// The record predates directory assignments.
     pub const MIGRATING: Uuid = Uuid::from_u64_pair(0, 0);
-    /// The broker has several and will say which.
+    /// The broker has several directories and has not reported its choice yet.
     pub const UNASSIGNED: Uuid = Uuid::from_u64_pair(0, 1);
-    /// The broker lost it.
+    /// The replica's directory is lost.
     pub const LOST: Uuid = Uuid::from_u64_pair(0, 2);
     /// Ids below this are reserved.
     pub const RESERVED: u64 = 100;
@@ -31,14 +31,14 @@ pub mod directory {
         u128::from_be_bytes(id.0) < u128::from(RESERVED)
     }
 
-    /// What is said of a replica in directory `id` while it is made anew. No broker has registered such a directory, so no
-    /// controller lets the replica lead.
+    /// The assignment of a replica in directory `id` while it is being rebuilt. No broker registers this id,
+    /// so no controller elects the replica.
     pub fn in_repair(id: Uuid) -> Uuid {
         Uuid(id.0.map(|byte| !byte))
     }
 }
 
-/// Whether a leader was elected that may lack acknowledged records, and still has to say that it caught up.
+/// The leader recovery state: after an unclean election, the leader is recovering until it reports otherwise.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LeaderRecovery {
     #[default]
@@ -65,7 +65,7 @@ pub struct Topic {
     partitions: Vec<Partition>,
 }
 
-/// Who has a partition's data and who leads.
+/// A partition's replicas, leader and ISR.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Partition {
     pub index: i32,
@@ -77,13 +77,13 @@ pub struct Partition {
     /// Preferred leader first.
     pub replicas: Brokers,
     pub isr: Brokers,
-    /// Where each replica lives, in the order of `replicas`.
+    /// The directory of each replica, in the order of `replicas`.
     pub directories: Box<[Uuid]>,
-    /// What only some partitions have.
+    /// Fields that few partitions need.
     unusual: Option<Box<Unusual>>,
 }
 
-/// Left the in-sync set with everything acknowledged then, or on the move.
+/// The eligible leader replicas, and the replicas of a reassignment in progress.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Unusual {
     elr: Brokers,
@@ -92,7 +92,7 @@ struct Unusual {
     removing: Brokers,
 }
 
-/// A short list of broker ids, in place up to [`Brokers::IN_PLACE`]. A replica set is rarely longer.
+/// A list of broker ids, stored inline up to [`Brokers::IN_PLACE`]. A replica set is rarely longer.
 #[derive(Clone)]
 pub enum Brokers {
     InPlace { len: u8, ids: [i32; Self::IN_PLACE] },
@@ -105,7 +105,7 @@ impl Topic {
     }
 
     pub fn partition(&self, index: i32) -> Option<&Partition> {
-        // Indexes have no gaps, but for while a snapshot is being read.
+        // Indexes have no gaps, except while a snapshot is being read.
         let at = usize::try_from(index).ok()?;
         match self.partitions.get(at) {
             Some(partition) if partition.index == index => Some(partition),
@@ -113,7 +113,7 @@ impl Topic {
         }
     }
 
-    /// The topic's own, then one for each partition.
+    /// The topic record, then one record per partition.
     pub(super) fn records(&self) -> impl Iterator<Item = MetadataRecord> {
         let topic = TopicRecord { name: self.name.to_string(), topic_id: self.id };
         let partitions = self.partitions.iter().map(|it| MetadataRecord::Partition(it.to_record(self.id)));
@@ -146,7 +146,7 @@ impl Partition {
         !self.adding_replicas().is_empty() || !self.removing_replicas().is_empty()
     }
 
-    /// Where a broker's replica lives; `None` if it has none.
+    /// The directory of a broker's replica, or `None` if the broker has no replica.
     pub fn directory_of(&self, broker: i32) -> Option<Uuid> {
         let at = self.replicas.iter().position(|&replica| replica == broker)?;
         Some(self.directories.get(at).copied().unwrap_or(directory::MIGRATING))
@@ -173,7 +173,7 @@ impl Partition {
         partition
     }
 
-    /// The record that says all of this.
+    /// The record that recreates this partition.
     pub fn to_record(&self, topic_id: Uuid) -> PartitionRecord {
         let some_of = |ids: &[i32]| (!ids.is_empty()).then(|| ids.to_vec());
         PartitionRecord {
@@ -298,12 +298,12 @@ impl Topics {
         self.by_name.get(self.names.get(&id)?)
     }
 
-    /// By name.
+    /// Iterates in order of name.
     pub fn iter(&self) -> impl Iterator<Item = &Topic> {
         self.by_name.values()
     }
 
-    /// From a name on, in the order of names: for answers that come in pages.
+    /// Iterates in order of name, starting at `name`. Used for paginated responses.
     pub fn from(&self, name: &str) -> impl Iterator<Item = &Topic> {
         use std::ops::Bound::{Included, Unbounded};
         self.by_name.range::<str, _>((Included(name), Unbounded)).map(|(_, topic)| topic)
@@ -317,17 +317,17 @@ impl Topics {
         self.by_name.is_empty()
     }
 
-    /// Partitions of all topics together.
+    /// The number of partitions over all topics.
     pub fn partition_count(&self) -> usize {
         self.partition_count
     }
 
-    /// How many replicas are said to be in a data directory.
+    /// The number of replicas assigned to a data directory.
     pub fn replicas_in(&self, directory: Uuid) -> usize {
         self.replicas_by_directory.get(&directory).copied().unwrap_or(0)
     }
 
-    /// False if there is one of that name or id.
+    /// Returns false if the name or id is already in use.
     pub(super) fn add(&mut self, name: &str, id: Uuid) -> bool {
         if self.by_name.contains_key(name) || self.names.contains_key(&id) {
             return false;
@@ -345,7 +345,7 @@ impl Topics {
         Some(topic)
     }
 
-    /// False without such a topic.
+    /// Returns false if the topic does not exist.
     pub(super) fn set_partition(&mut self, record: &PartitionRecord) -> bool {
         let Some(topic) = self.by_id_mut(record.topic_id) else { return false };
         let partition = Partition::from_record(record);
@@ -353,7 +353,7 @@ impl Topics {
         match topic.place(partition.index) {
             Ok(at) => before = std::mem::replace(&mut topic.partitions[at], partition).directories,
             Err(at) => {
-                // Most topics never grow: no room is kept for more.
+                // Most topics never grow, so reserve no spare capacity.
                 topic.partitions.reserve_exact(usize::from(topic.partitions.is_empty()));
                 topic.partitions.insert(at, partition);
                 self.partition_count += 1;
@@ -363,7 +363,7 @@ impl Topics {
         true
     }
 
-    /// False without such a partition.
+    /// Returns false if the partition does not exist.
     pub(super) fn change_partition(&mut self, record: &PartitionChangeRecord) -> bool {
         let Some(topic) = self.by_id_mut(record.topic_id) else { return false };
         let Ok(at) = topic.place(record.partition_id) else { return false };
@@ -380,7 +380,7 @@ impl Topics {
             *self.replicas_by_directory.entry(*directory).or_default() += 1;
         }
         for directory in before {
-            let count = self.replicas_by_directory.get_mut(directory).expect("counted when it came");
+            let count = self.replicas_by_directory.get_mut(directory).expect("the replica was counted when it was added");
             *count -= 1;
             if *count == 0 {
                 self.replicas_by_directory.remove(directory);
@@ -388,7 +388,8 @@ impl Topics {
         }
     }
 
-    /// Forgets eligible leaders, of one topic or (no name) of all. False without such a topic.
+    /// Clears the ELR of one topic, or of all topics if the name is empty. Returns false if the topic does
+    /// not exist.
     pub(super) fn clear_elr(&mut self, name: &str) -> bool {
         let clear = |topic: &mut Topic| {
             for partition in &mut topic.partitions {
@@ -419,7 +420,8 @@ mod tests {
 
     #[test]
     fn partitions_are_small() {
-        // With two map entries, a name and one directory id this is below 400 bytes for a topic of one partition.
+        // With two map entries, a name and one directory id this is below 400 bytes for a topic of one
+        // partition.
         assert_eq!(size_of::<Brokers>(), 24);
         assert!(size_of::<Partition>() <= 96, "{}", size_of::<Partition>());
         assert!(size_of::<Topic>() <= 64, "{}", size_of::<Topic>());

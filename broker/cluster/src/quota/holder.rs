@@ -1,4 +1,4 @@
-//! Whose quota holds for a user and a client id.
+//! Finds the quota that applies to a user and a client id.
 
 use core::net::IpAddr;
 use std::collections::BTreeMap;
@@ -6,41 +6,42 @@ use std::collections::BTreeMap;
 use super::QuotaType;
 use crate::metadata::security::QuotaEntity;
 
-/// All that is set, as the image has it.
+/// All configured quotas, as stored in the image.
 type Quotas = BTreeMap<QuotaEntity, BTreeMap<String, f64>>;
 
-/// Who shares a limit. An empty part stands for everybody there: a user's limit is that of all its clients together.
+/// The clients that share a limit. An empty field matches all, so a user's limit covers all its client ids
+/// together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Holder {
     pub user: Box<str>,
     pub client_id: Box<str>,
 }
 
-/// So much a second, for the holder together.
+/// A rate per second, shared by all clients of the holder.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Limit {
     pub holder: Holder,
     pub rate: f64,
 }
 
-/// Clients whose ids are the same up to here share a limit.
+/// Client ids that are equal in this many leading characters share a limit.
 const CLIENT_ID_MAX: usize = 256;
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
-/// As AlterClientQuotas calls what an address may have.
+/// The key of the per-IP quota in AlterClientQuotas.
 pub const CONNECTION_CREATION_RATE: &str = "connection_creation_rate";
 
-/// Whether anybody has a limit to what clients take.
+/// Whether any user or client id quota is set.
 pub fn are_set(quotas: &Quotas) -> bool {
     quotas.values().any(|limits| QuotaType::ALL.iter().any(|of| limits.contains_key(of.key())))
 }
 
-/// The limit that holds: the first of Kafka's eight that is set.
+/// The applicable limit: the first that is set among Kafka's eight precedence levels.
 pub fn find(quotas: &Quotas, of: QuotaType, user: &str, client_id: &str) -> Option<Limit> {
     let rate = |user: Option<Option<&str>>, client_id: Option<Option<&str>>| {
         let part = |kind: &str, name: Option<&str>| (kind.to_owned(), name.map(str::to_owned));
-        // In the order in which the image keeps them.
+        // Sorted by entity type, as in the image.
         let entity: QuotaEntity = client_id
             .map(|name| part(CLIENT_ID, name))
             .into_iter()
@@ -49,11 +50,11 @@ pub fn find(quotas: &Quotas, of: QuotaType, user: &str, client_id: &str) -> Opti
         quotas.get(&entity)?.get(of.key()).copied()
     };
     let (one, each) = (Some(Some(user)), Some(None));
-    // Kafka: who says no client id has none of the limits of clients.
+    // Kafka: client id quotas do not apply to an empty client id.
     let client = Some(Some(client_id)).filter(|_| !client_id.is_empty());
     let by_client = |user, name: Option<Option<&str>>| client.and_then(|_| rate(user, name));
     let limit = |rate, user: &str, client_id: &str| {
-        // An id may be as long as a client likes, and holders are remembered.
+        // Client ids can be arbitrarily long, and holders are kept in memory.
         let client_id = client_id.chars().take(CLIENT_ID_MAX).collect::<String>();
         Limit { holder: Holder { user: user.into(), client_id: client_id.into() }, rate }
     };
@@ -69,12 +70,12 @@ pub fn find(quotas: &Quotas, of: QuotaType, user: &str, client_id: &str) -> Opti
         .or_else(|| by_client(None, client).or_else(|| by_client(None, each)).map(of_client))
 }
 
-/// How many connections an address may open a second; none if that is not limited.
+/// The connections per second that an address may open, or `None` if unlimited.
 pub fn address_limit(quotas: &Quotas, address: IpAddr) -> Option<f64> {
     let rate = |name: Option<String>| {
         quotas.get(&vec![(IP.to_owned(), name)])?.get(CONNECTION_CREATION_RATE).copied()
     };
-    // As somebody wrote it, which need not be the shortest form.
+    // The configured address need not be in canonical form.
     let other_forms = || {
         let is_same = |name: &Option<String>| name.as_deref().and_then(|it| it.parse().ok()) == Some(address);
         let mut all = quotas
@@ -100,7 +101,7 @@ mod tests {
         quotas
     }
 
-    /// The rate, and who shares it.
+    /// The rate and its holder.
     fn found(quotas: &Quotas, user: &str, client_id: &str) -> Option<(f64, String)> {
         let limit = find(quotas, QuotaType::Produce, user, client_id)?;
         Some((limit.rate, format!("{}/{}", limit.holder.user, limit.holder.client_id)))
@@ -127,7 +128,7 @@ mod tests {
                 found(&quotas, alice.unwrap(), app.unwrap()),
                 Some((f64::from(at), shared.to_owned()))
             );
-            assert_eq!(find(&quotas, QuotaType::Fetch, "alice", "app"), None, "each type for itself");
+            assert_eq!(find(&quotas, QuotaType::Fetch, "alice", "app"), None, "quota types are independent");
             all.pop();
         }
     }
@@ -155,6 +156,6 @@ mod tests {
             assert_eq!(address_limit(&all, address.parse().unwrap()), Some(rate), "{address}");
         }
         assert_eq!(address_limit(&Quotas::new(), "10.0.0.1".parse().unwrap()), None);
-        assert!(!are_set(&all), "of addresses only");
+        assert!(!are_set(&all), "only IP quotas are set");
     }
 }

@@ -4,12 +4,13 @@ use protocol::error_code::ErrorCode;
 
 use super::TokenBucket;
 
-/// What a request's client has left.
+/// The client's remaining mutation quota during one request.
 #[derive(Clone, Debug)]
 pub struct Mutations {
     /// None: no limit.
     bucket: Option<TokenBucket>,
-    /// Nothing is done for who has nothing left. Kafka: clients that know no error for it only have to wait.
+    /// Reject mutations once the quota is exhausted. Kafka: older clients that lack the error code are only
+    /// throttled.
     is_strict: bool,
     throttle_time_ms: i64,
 }
@@ -19,22 +20,22 @@ impl Mutations {
         Self { bucket: None, is_strict: false, throttle_time_ms: 0 }
     }
 
-    /// `bucket` is refilled.
+    /// `bucket` must already be refilled.
     pub fn limited(bucket: TokenBucket, is_strict: bool) -> Self {
         Self { bucket: Some(bucket), is_strict, throttle_time_ms: 0 }
     }
 
-    /// What is left when the request is decided.
+    /// The bucket after the request was decided.
     pub fn into_bucket(self) -> Option<TokenBucket> {
         self.bucket
     }
 
-    /// How long the client is to wait.
+    /// How long the client must wait.
     pub fn throttle_time_ms(&self) -> i32 {
         i32::try_from(self.throttle_time_ms).unwrap_or(i32::MAX)
     }
 
-    /// Kafka: who has anything left may take as much as it likes.
+    /// Kafka: a client whose quota is not exhausted may use any amount.
     pub(crate) fn take(&mut self, partitions: usize) -> Result<(), ErrorCode> {
         let Some(bucket) = &mut self.bucket else { return Ok(()) };
         if self.is_strict && bucket.missing_ms() > 0 {

@@ -1,9 +1,9 @@
-//! How much a second was taken of late, as Kafka measures it.
+//! A sampled rate, measured as in Kafka.
 
 use super::Window;
 use crate::machine::Uptime;
 
-/// What was taken, in samples. Kafka keeps one more than it measures over, for the one that is half gone.
+/// Usage samples. Kafka keeps one more than the window has, for the partly expired one.
 #[derive(Clone, Debug, Default)]
 pub struct Rate {
     samples: Vec<Sample>,
@@ -24,14 +24,14 @@ impl Sample {
 }
 
 impl Rate {
-    /// Counts it, and says how long to wait until the rate is at the limit again.
+    /// Records the usage and returns the throttle time that brings the rate back to the limit.
     pub fn take(&mut self, amount: f64, limit: f64, window: Window, now: Uptime) -> i64 {
         self.count(amount, window, now);
         self.excess_ms(limit, window, now)
     }
 
-    /// As [`Rate::take`], but what would be too much is not taken. Who took nothing of late gets whatever it is: it
-    /// would be too much for ever.
+    /// As [`Rate::take`], but usage that would exceed the limit is not recorded. An idle client may use any
+    /// amount, since an oversized request could otherwise never succeed.
     pub fn take_if_within(&mut self, amount: f64, limit: f64, window: Window, now: Uptime) -> i64 {
         self.forget_old(window, now);
         let is_first = self.samples.iter().all(|sample| sample.taken <= 0.0);
@@ -58,12 +58,13 @@ impl Rate {
         sample.last_ms = now_ms;
     }
 
-    /// Nothing was taken for so long that it makes no difference.
+    /// Whether all samples have expired.
     pub fn is_idle(&self, window: Window, Uptime(now_ms): Uptime) -> bool {
         self.samples.iter().all(|sample| now_ms - sample.last_ms >= window.length_ms())
     }
 
-    /// With O taken a second over a time of W where T may be: O * W / (W + X) = T, solved for X.
+    /// For an observed rate O over a window W and a limit T, solves O * W / (W + X) = T for the throttle time
+    /// X.
     fn excess_ms(&mut self, limit: f64, window: Window, now: Uptime) -> i64 {
         self.forget_old(window, now);
         let length_ms = self.length_ms(window, now) as f64;
@@ -76,7 +77,7 @@ impl Rate {
         self.samples.iter_mut().filter(is_old).for_each(|sample| *sample = Sample::new(now_ms));
     }
 
-    /// Kafka: all samples but the last are whole, even those that there are not yet.
+    /// Kafka: all samples but the last count at full length, even those that do not exist yet.
     fn length_ms(&self, window: Window, Uptime(now_ms): Uptime) -> i64 {
         let began_ms = self.samples.iter().map(|sample| sample.began_ms).min().unwrap_or(now_ms);
         let elapsed_ms = now_ms - began_ms;
@@ -97,7 +98,7 @@ mod tests {
         assert_eq!(rate.take(10_000.0, 1000.0, WINDOW, Uptime(5)), 0);
         assert_eq!(rate.take(1000.0, 1000.0, WINDOW, Uptime(5)), 1000);
         assert_eq!(rate.take(0.0, 1000.0, WINDOW, Uptime(505)), 500);
-        // Kafka: it is measured over ten to eleven seconds, and only what is older does not count.
+        // Kafka: the window is ten to eleven seconds long, and only older usage is dropped.
         assert_eq!(rate.take(0.0, 1000.0, WINDOW, Uptime(1005)), 1000);
         assert_eq!(rate.take(0.0, 1000.0, WINDOW, Uptime(12_005)), 0);
     }

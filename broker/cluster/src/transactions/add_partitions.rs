@@ -1,21 +1,21 @@
-//! AddPartitionsToTxn, and what leaders ask before a producer's first batch.
+//! AddPartitionsToTxn, and the verification that a partition leader requests before a producer's first batch.
 
 use protocol::error_code::ErrorCode;
 
 use super::transaction::{Transaction, TransactionState, partition_bytes};
 use super::{AddPartitions, Draft, Reply, Transactions};
 
-/// Kafka: a record is no larger in its log, and what does not fit is an unknown error.
+/// Kafka: the size limit of a record in this log. Exceeding it gives UNKNOWN_SERVER_ERROR.
 const PARTITION_BYTES_MAX: usize = 1 << 20;
 
 impl Transactions {
-    /// `None`: it has to wait for the end of the transaction before.
+    /// Returns `None` if the request must wait for the previous transaction to complete.
     pub(super) fn add_partitions(&mut self, request: &AddPartitions, draft: &mut Draft) -> Option<Reply> {
         let error = |error: ErrorCode| Some(Reply::AddPartitions(error));
         let Some((id, now)) = self.ids.get_key_value(&*request.id) else {
             return error(ErrorCode::INVALID_PRODUCER_ID_MAPPING);
         };
-        // While markers are being written the client goes on already as who it is to be afterwards.
+        // While markers are being written, the client already uses its next producer id and epoch.
         let producer = now.following();
         if producer.producer_id != request.producer.producer_id {
             return error(ErrorCode::INVALID_PRODUCER_ID_MAPPING);
@@ -46,7 +46,7 @@ impl Transactions {
         error(ErrorCode::NONE)
     }
 
-    /// Changes nothing.
+    /// Checks that the partitions are in the transaction, without changing any state.
     pub(super) fn verify_partitions(&self, request: &AddPartitions) -> Reply {
         let all = |error: ErrorCode| vec![error; request.partitions.len()];
         Reply::VerifyPartitions(match self.ids.get(&*request.id) {

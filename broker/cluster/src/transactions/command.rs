@@ -1,4 +1,4 @@
-//! What the transactional ids of a partition can be asked, and what they answer.
+//! The commands and replies of the transaction coordinator.
 
 use protocol::error_code::ErrorCode;
 
@@ -6,18 +6,19 @@ use super::transaction::{ClientVersion, Partitions};
 use super::{Draft, Ended, Markers, Transaction};
 use crate::machine::{ProducerEpoch, Ticket};
 
-/// A producer introduces itself. Whoever had the id before is shut out, and its transaction is aborted.
+/// Initializes a producer. The previous producer of the transactional id is fenced, and its transaction is
+/// aborted.
 #[derive(Clone, Debug, PartialEq)]
 pub struct InitProducerId {
     pub id: String,
     pub timeout_ms: i32,
-    /// Of a producer that goes on after an error.
+    /// The current id and epoch of a producer that is recovering from an error.
     pub expected: Option<ProducerEpoch>,
-    /// An id that no producer has had. Only some requests need one; see [`Reply::NeedsProducerId`].
+    /// An unused producer id. Only some requests need one; see [`Reply::NeedsProducerId`].
     pub fresh_producer_id: Option<i64>,
 }
 
-/// Partitions become part of the producer's transaction, or are part of it.
+/// Partitions to add to a producer's transaction, or to verify.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AddPartitions {
     pub id: String,
@@ -36,44 +37,44 @@ pub struct EndTxn {
     pub fresh_producer_id: Option<i64>,
 }
 
-/// Which transactional ids are to be listed.
+/// The filters of ListTransactions.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ListFilter {
-    /// Names of states; none: all.
+    /// State names. An empty list matches all.
     pub states: Vec<String>,
-    /// States were named that there are not. With no other, nothing is listed.
+    /// The request named unknown states. If it named no others, nothing is listed.
     pub is_of_unknown_states: bool,
     pub producer_ids: Vec<i64>,
-    /// Transactions that have been open for longer; negative: all.
+    /// Matches transactions that have been open for longer than this. A negative value matches all.
     pub duration_ms: i64,
 }
 
-/// One thing asked of the transactional ids of a partition.
+/// A request to the transaction coordinator of one partition.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Command {
     InitProducerId(Ticket, InitProducerId),
     AddPartitions(Ticket, AddPartitions),
-    /// Whether they are part of the transaction.
+    /// Checks whether the partitions are part of the transaction.
     VerifyPartitions(Ticket, AddPartitions),
     EndTxn(Ticket, EndTxn),
     Describe(Ticket, String),
     List(Ticket, ListFilter),
-    /// By who writes markers: answered when there are some to write.
+    /// Sent by the marker writer. The reply comes when there are markers to write.
     NextMarkers(Ticket),
     MarkersWritten(Ticket, Vec<Ended>),
     Tick,
 }
 
-/// The answer to the command of the same name.
+/// The reply to the command of the same name.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
-    /// To be asked again with an id that no producer has had.
+    /// The command must be repeated with an unused producer id.
     NeedsProducerId,
     InitProducerId(Result<ProducerEpoch, ErrorCode>),
     AddPartitions(ErrorCode),
     /// One for each partition.
     VerifyPartitions(Vec<ErrorCode>),
-    /// As whom the producer goes on.
+    /// The producer id and epoch for the next transaction.
     EndTxn(Result<ProducerEpoch, ErrorCode>),
     Describe(Option<Described>),
     List(Vec<Listed>),
@@ -83,10 +84,10 @@ pub enum Reply {
 
 pub type Answer = crate::machine::Answer<Reply>;
 
-/// One transactional id in full.
+/// The full state of a transactional id.
 pub type Described = Transaction;
 
-/// One transactional id in a list.
+/// One entry of a ListTransactions response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
     pub id: String,
@@ -95,7 +96,7 @@ pub struct Listed {
 }
 
 impl Command {
-    /// The transactional id that it is about, if it is one that may have to wait.
+    /// The transactional id, if this is a command that may have to wait.
     pub(super) fn id(&self) -> Option<&str> {
         match self {
             Self::InitProducerId(_, it) => Some(&it.id),
@@ -110,7 +111,7 @@ impl Command {
             Self::InitProducerId(ticket, _) => draft.answer(*ticket, Reply::InitProducerId(Err(error))),
             Self::AddPartitions(ticket, _) => draft.answer(*ticket, Reply::AddPartitions(error)),
             Self::EndTxn(ticket, _) => draft.answer(*ticket, Reply::EndTxn(Err(error))),
-            other => unreachable!("nobody waits with {other:?}"),
+            other => unreachable!("{other:?} is never parked"),
         }
     }
 }

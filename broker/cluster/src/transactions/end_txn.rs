@@ -1,4 +1,4 @@
-//! EndTxn: the decision. What comes after it only tells of it.
+//! EndTxn: decides the transaction. The markers that follow only announce the outcome.
 
 use protocol::error_code::ErrorCode;
 
@@ -6,7 +6,7 @@ use super::transaction::{Transaction, TransactionState, is_exhausted};
 use super::{ClientVersion, Draft, EndTxn, Name, Reply, Transactions};
 
 impl Transactions {
-    /// `None`: it has to wait for the end of the transaction before.
+    /// Returns `None` if the request must wait for the previous transaction to complete.
     pub(super) fn end_txn(&mut self, request: &EndTxn, draft: &mut Draft) -> Option<Reply> {
         let Some((id, now)) = self.ids.get_key_value(&*request.id) else {
             return Some(Reply::EndTxn(Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING)));
@@ -14,13 +14,14 @@ impl Transactions {
         let (id, now) = (id.clone(), now.clone());
         match request.client_version {
             ClientVersion::KeepsEpoch => Some(self.end_in_epoch(&id, now, request, draft)),
-            // The next transaction is given up before it had a partition.
+            // The client is aborting its next transaction before adding any partition.
             ClientVersion::RaisesEpoch if now.is_decided() && now.following() == request.producer => None,
             ClientVersion::RaisesEpoch => Some(self.end_with_epoch(&id, now, request, draft)),
         }
     }
 
-    /// Of a client whose epoch stays. Its retry cannot be told from the end of its next transaction.
+    /// EndTxn for a client that keeps its epoch. A retry is indistinguishable from the end of its next
+    /// transaction.
     fn end_in_epoch(&mut self, id: &Name, now: Transaction, request: &EndTxn, draft: &mut Draft) -> Reply {
         let producer = request.producer;
         if now.producer_id != producer.producer_id {
@@ -43,10 +44,10 @@ impl Transactions {
         }
     }
 
-    /// Of a client that gets another epoch with each end.
+    /// EndTxn for a client whose epoch is bumped with every transaction (KIP-890).
     fn end_with_epoch(&mut self, id: &Name, now: Transaction, request: &EndTxn, draft: &mut Draft) -> Reply {
         let producer = request.producer;
-        // The client had no answer, and asks once more with the epoch that it had then.
+        // The client missed the response and retries with its previous epoch.
         let is_retry =
             now.producer_id == producer.producer_id && now.epoch.checked_sub(1) == Some(producer.epoch);
         let is_over = !matches!(now.state, TransactionState::Ongoing | TransactionState::Empty);
@@ -63,7 +64,7 @@ impl Transactions {
                 false => Err(ErrorCode::INVALID_TXN_STATE),
             });
         }
-        // The last epoch only fences: no producer is given it.
+        // The maximum epoch is used only for fencing; no producer gets it.
         if now.epoch != producer.epoch || now.is_decided() || now.epoch == i16::MAX {
             return Reply::EndTxn(Err(ErrorCode::PRODUCER_FENCED));
         }
@@ -81,13 +82,13 @@ impl Transactions {
             next_producer_id,
             state: TransactionState::prepare(request.is_commit),
             client_version: ClientVersion::RaisesEpoch,
-            // Kafka: one that was aborted before it began has begun all the same.
+            // Kafka: a transaction aborted before it started still gets a start time.
             started_ms: if is_open { now.started_ms } else { draft.now.wall.0 },
             ..now
         };
         self.remember(id, producer.epoch);
         let following = decided.following();
-        // Nobody has to be told of a transaction without records.
+        // A transaction without partitions needs no markers.
         let next = if is_open { decided } else { decided.completed() };
         self.write(id, next, draft);
         Reply::EndTxn(Ok(following))

@@ -1,4 +1,4 @@
-//! InitProducerId of a transactional id.
+//! InitProducerId for a transactional id.
 
 use protocol::error_code::ErrorCode;
 
@@ -6,11 +6,12 @@ use super::transaction::{Transaction, TransactionState, is_exhausted};
 use super::{Draft, InitProducerId, Name, Reply, Transactions};
 use crate::machine::ProducerEpoch;
 
-/// The length of a text in a record has 16 bits. What is no UTF-8 in a request has grown while it was read.
+/// Strings in records have 16-bit lengths, and replacing invalid UTF-8 can make an id longer than it was on
+/// the wire.
 const ID_BYTES_MAX: usize = i16::MAX as usize;
 
 impl Transactions {
-    /// `None`: it has to wait for the end of the transaction before.
+    /// Returns `None` if the request must wait for the previous transaction to complete.
     pub(super) fn init_producer_id(&mut self, request: &InitProducerId, draft: &mut Draft) -> Option<Reply> {
         if request.id.len() > ID_BYTES_MAX {
             return Some(Reply::InitProducerId(Err(ErrorCode::INVALID_REQUEST)));
@@ -37,14 +38,15 @@ impl Transactions {
         }
     }
 
-    /// The producer of an open transaction is shut out. It is told this epoch if it says who it was before another one comes.
+    /// Aborts an open transaction and fences its producer. The producer gets the new epoch if it
+    /// reinitializes with its old one before another producer does.
     pub(super) fn abort(&mut self, id: &Name, now: Transaction, draft: &mut Draft) {
         let epoch = now.epoch.saturating_add(1);
         self.remember(id, now.epoch);
         self.write(id, Transaction { epoch, state: TransactionState::PrepareAbort, ..now }, draft);
     }
 
-    /// No transaction is open: the next epoch, or the next producer id.
+    /// With no transaction open, assigns the next epoch, or a new producer id if the epochs are exhausted.
     fn succeed(
         &mut self,
         id: &Name,
@@ -70,7 +72,7 @@ impl Transactions {
         let (epoch, last) = match expected {
             None => (now.epoch + 1, NONE),
             Some(epoch) if epoch == now.epoch => (now.epoch + 1, now.epoch),
-            // A retry: the answer was lost.
+            // A retry after a lost response.
             Some(epoch) if epoch == last => (now.epoch, last),
             Some(_) => return Reply::InitProducerId(Err(ErrorCode::PRODUCER_FENCED)),
         };
@@ -101,7 +103,8 @@ impl Transactions {
     }
 }
 
-/// Whether the id may be this producer's: it is, or was until its epochs were used up. Its epoch is compared later.
+/// Whether the expected producer id is the current one, or the previous one with exhausted epochs. The epoch
+/// is compared later.
 fn is_known(expected: ProducerEpoch, now: &Transaction) -> bool {
     expected.producer_id == now.producer_id
         || (expected.producer_id == now.previous_producer_id && is_exhausted(expected.epoch))

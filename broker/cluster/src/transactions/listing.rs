@@ -14,7 +14,7 @@ impl Transactions {
             let has_any_state = filter.states.is_empty() && !filter.is_of_unknown_states;
             let has_state = has_any_state || filter.states.iter().any(|name| name == it.state.name());
             let is_of = filter.producer_ids.is_empty() || filter.producer_ids.contains(&it.producer_id);
-            // Kafka: an id that never had a transaction has had it for long.
+            // Kafka: an id that never had a transaction counts as open for a very long time.
             let open_ms = now.0.saturating_sub(it.started_ms);
             has_state && is_of && (filter.duration_ms < 0 || open_ms > filter.duration_ms)
         };

@@ -1,4 +1,4 @@
-//! Transactions that are decided, and whose partitions have to be told.
+//! The markers that decided transactions still need in their partitions.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::transaction::{Partitions, Transaction};
 use super::{ClientVersion, Draft, Name, Reply, Transactions};
 use crate::machine::{ProducerEpoch, Ticket};
 
-/// What is to be written into the partitions of a transaction.
+/// The markers to write to a transaction's partitions.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Markers {
     pub ended: Ended,
@@ -21,11 +21,11 @@ pub struct Markers {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ended {
     pub id: String,
-    /// Who the markers are for.
+    /// The producer id and epoch that the markers carry.
     pub producer: ProducerEpoch,
 }
 
-/// Who writes markers, and those that wait to be written.
+/// The marker writer's parked request, and the markers that are waiting for it.
 #[derive(Debug, Default)]
 pub(super) struct Marking {
     writer: Option<Ticket>,
@@ -33,7 +33,7 @@ pub(super) struct Marking {
 }
 
 impl Marking {
-    /// If a transaction is decided, its markers are due.
+    /// Queues a transaction's markers if it is decided.
     pub(super) fn note(&mut self, id: &Name, transaction: &Transaction) {
         if !transaction.is_decided() {
             return;
@@ -52,7 +52,8 @@ impl Marking {
         self.writer = Some(ticket);
     }
 
-    /// Each is given out once: whoever has it goes on until it is written.
+    /// Passes the queued markers to the writer. Each is passed once, and the writer retries until it is
+    /// written.
     pub(super) fn hand_out(&mut self, draft: &mut Draft) {
         if self.due.is_empty() {
             return;
@@ -65,7 +66,8 @@ impl Marking {
 }
 
 impl Transactions {
-    /// Every partition of these has its marker, on stable storage. Who waited for the end goes on.
+    /// Completes transactions whose markers are durable in every partition, and resumes the requests that
+    /// waited for them.
     pub(super) fn complete(&mut self, ended: &[Ended], draft: &mut Draft) {
         for Ended { id, producer } in ended {
             let Some((name, now)) = self.ids.get_key_value(&**id) else { continue };

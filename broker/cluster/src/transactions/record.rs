@@ -1,4 +1,4 @@
-//! What `__transaction_state` holds: for each transactional id how it is now, or that it is gone.
+//! The records of `__transaction_state`: the full state of a transactional id, or a tombstone.
 
 use protocol::messages::{Message, TransactionLogKey, TransactionLogValue};
 use protocol::primitives::{DecodeError, EncodeError, Reader, Writer};
@@ -8,7 +8,7 @@ use crate::machine::KeyValue;
 #[derive(Clone, Debug, PartialEq)]
 pub struct TransactionRecord {
     pub id: String,
-    /// Of the value: 0 where an Apache Kafka before 4.0 has to read it.
+    /// The value's version: 0 if Apache Kafka before 4.0 must be able to read it.
     pub version: i16,
     pub value: Option<TransactionLogValue>,
 }
@@ -35,7 +35,7 @@ impl TransactionRecord {
         Ok(KeyValue { key: key.into_bytes(), value: self.value.as_ref().map(encoded).transpose()? })
     }
 
-    /// `None`: of a kind that this version does not know.
+    /// Returns `None` for an unknown record type.
     pub fn from_bytes(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, DecodeError> {
         let mut r = Reader::new(key);
         if r.i16()? != KIND {
@@ -50,7 +50,8 @@ impl TransactionRecord {
     }
 }
 
-/// Version 0 has no room for them, yet clients may use the newer requests whatever `transaction.version` is.
+/// Version 0 cannot encode these fields, but clients may use the newer requests regardless of
+/// `transaction.version`.
 fn without_tagged_fields(value: &TransactionLogValue) -> TransactionLogValue {
     TransactionLogValue {
         previous_producer_id: -1,

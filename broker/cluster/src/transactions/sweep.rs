@@ -1,17 +1,17 @@
-//! What the clock does: transactions that take too long are aborted, ids that nobody uses any more are forgotten.
+//! Periodic cleanup: aborts transactions that have timed out and expires unused transactional ids.
 
 use super::transaction::{Transaction, TransactionState};
 use super::{Draft, Name, TransactionRecord, TransactionSettings, Transactions};
 use crate::machine::Uptime;
 
-/// When ids are looked at next.
+/// When the next checks are due.
 #[derive(Debug)]
 pub(super) struct Sweep {
     aborts_at: Uptime,
     expires_at: Uptime,
 }
 
-/// One look writes no more; the rest is for the next.
+/// The record limit of one check. The next check continues.
 const RECORDS_MAX: usize = 500;
 
 impl Default for Sweep {
@@ -46,7 +46,7 @@ impl Transactions {
         }
     }
 
-    /// False: there are more.
+    /// Returns false if more transactions may be overdue.
     fn abort_overdue(&mut self, draft: &mut Draft) -> bool {
         let now_ms = draft.now.wall.0;
         let is_overdue = |it: &Transaction| {

@@ -1,4 +1,4 @@
-//! What is known of a transactional id: who may write under it, and where its transaction stands.
+//! The state of a transactional id: its producer and its transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,13 +9,13 @@ use crate::machine::ProducerEpoch;
 
 const NO_PRODUCER_ID: i64 = -1;
 
-/// As Kafka numbers them in its log.
+/// A transaction's state, with the codes of Kafka's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TransactionState {
-    /// No transaction since the producer introduced itself.
+    /// No transaction since InitProducerId.
     Empty = 0,
     Ongoing = 1,
-    /// Decided, and not yet known in all partitions.
+    /// Decided, but the markers are not yet written to all partitions.
     PrepareCommit = 2,
     PrepareAbort = 3,
     CompleteCommit = 4,
@@ -43,13 +43,13 @@ impl TransactionState {
         }
     }
 
-    /// Whether a state is called so, by Kafka too.
+    /// Whether Kafka has a state of this name.
     pub fn is_name(name: &str) -> bool {
         matches!(name, "Dead" | "PrepareEpochFence")
             || Self::ALL.into_iter().any(|state| state.name() == name)
     }
 
-    /// Kafka: an id that is being removed, or fenced, was never written so.
+    /// Kafka: the states `Dead` and `PrepareEpochFence` are never written to the log.
     fn from_code(code: i8) -> Self {
         Self::ALL.into_iter().find(|state| *state as i8 == code).unwrap_or(Self::Empty)
     }
@@ -59,12 +59,12 @@ impl TransactionState {
     }
 }
 
-/// How a client ends transactions. As Kafka numbers them in its log.
+/// The client's transaction protocol version, with the codes of Kafka's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientVersion {
     /// One epoch for all transactions of a producer.
     KeepsEpoch = 0,
-    /// KIP-890: each transaction has an epoch of its own, so nothing that comes late belongs to the next one.
+    /// KIP-890: each transaction has its own epoch, so a late request cannot become part of the next one.
     RaisesEpoch = 2,
 }
 
@@ -74,10 +74,10 @@ impl ClientVersion {
     }
 }
 
-/// Names of topics with partitions of each.
+/// Partition indexes by topic name.
 pub type Partitions = BTreeMap<Box<str>, BTreeSet<i32>>;
 
-/// What they take in a record, about.
+/// The approximate size of the partitions in a record.
 pub(super) fn partition_bytes(partitions: &Partitions) -> usize {
     partitions.iter().map(|(topic, indexes)| topic.len() + 4 * indexes.len() + 8).sum()
 }
@@ -85,22 +85,22 @@ pub(super) fn partition_bytes(partitions: &Partitions) -> usize {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Transaction {
     pub producer_id: i64,
-    /// Whose epochs were used up; -1 if there was none.
+    /// The producer id whose epochs were exhausted, or -1.
     pub previous_producer_id: i64,
-    /// Who follows when the transaction is over, because epochs are used up; -1 if nobody has to.
+    /// The producer id to switch to when the transaction completes, because the epochs are exhausted, or -1.
     pub next_producer_id: i64,
     pub epoch: i16,
     pub timeout_ms: i32,
     pub state: TransactionState,
     pub partitions: Partitions,
-    /// -1 before the first.
+    /// -1 before the first transaction.
     pub started_ms: i64,
     pub updated_ms: i64,
     pub client_version: ClientVersion,
 }
 
 impl Transaction {
-    /// Of a producer that has just introduced itself.
+    /// The state right after InitProducerId.
     pub(super) fn empty(producer: ProducerEpoch, timeout_ms: i32) -> Self {
         Self {
             producer_id: producer.producer_id,
@@ -116,7 +116,7 @@ impl Transaction {
         }
     }
 
-    /// No epoch is left for another producer, or another transaction.
+    /// Whether no epoch is left for another producer or transaction.
     pub(super) fn is_exhausted(&self) -> bool {
         is_exhausted(self.epoch)
     }
@@ -129,7 +129,7 @@ impl Transaction {
         matches!(self.state, TransactionState::PrepareCommit | TransactionState::CompleteCommit)
     }
 
-    /// As whom the client goes on.
+    /// The producer id and epoch that the client uses next.
     pub(super) fn following(&self) -> ProducerEpoch {
         match self.next_producer_id {
             NO_PRODUCER_ID => ProducerEpoch { producer_id: self.producer_id, epoch: self.epoch },
@@ -137,7 +137,7 @@ impl Transaction {
         }
     }
 
-    /// The markers are written.
+    /// The state after all markers are written.
     pub(super) fn completed(self) -> Self {
         let ProducerEpoch { producer_id, epoch } = self.following();
         let previous_producer_id =
@@ -156,7 +156,7 @@ impl Transaction {
             topic: topic.to_string(),
             partition_ids: partitions.iter().copied().collect(),
         });
-        // Kafka: null where there cannot be any.
+        // Kafka: null in the state `Empty`.
         let partitions = (self.state != TransactionState::Empty).then(|| partitions.collect());
         TransactionLogValue {
             producer_id: self.producer_id,
@@ -194,7 +194,7 @@ impl From<&TransactionLogValue> for Transaction {
     }
 }
 
-// Kafka: the last epoch is the coordinator's, to shut out a producer with.
+// Kafka: the last epoch is reserved for the coordinator to fence a producer.
 pub(super) fn is_exhausted(epoch: i16) -> bool {
     epoch >= i16::MAX - 1
 }

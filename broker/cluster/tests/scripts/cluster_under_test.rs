@@ -85,7 +85,7 @@ impl ClusterUnderTest {
         }
     }
 
-    /// Runs a command and says what came of it.
+    /// Runs a command and returns its output lines.
     pub(crate) fn command(&mut self, line: &str) -> Vec<String> {
         if let Some(name) = line.strip_prefix("overrides ") {
             let overrides = self.controller.image().configs.of(ResourceKind::Topic, name);
@@ -377,7 +377,7 @@ impl ClusterUnderTest {
     }
 }
 
-/// What a change says of a partition.
+/// Formats the changed fields of a partition.
 fn changed(it: &PartitionChangeRecord) -> String {
     let directories = it.directories.iter().map(|directories| {
         format!(" directories={}", directories.iter().map(place).collect::<Vec<_>>().join(","))
@@ -480,7 +480,7 @@ fn changes(word: &str) -> Vec<Change> {
     vec![change(name, operation, Some(value))]
 }
 
-/// `x*5` is five of them.
+/// Expands `x*5` to five times `x`.
 fn repeated(text: &str) -> String {
     match text.rsplit_once('*') {
         Some((text, count)) if !text.is_empty() => text.repeat(count.parse().unwrap()),
@@ -523,7 +523,7 @@ fn line(about: &str, code: i16, message: Option<&str>) -> String {
     }
 }
 
-/// One line for each part of an answer: what it is about, error code, message.
+/// One line for each part of a reply: its subject, error code and message.
 fn answers(reply: &Reply) -> Vec<String> {
     match reply {
         Reply::AssignReplicasToDirs(it) if it.error_code != 0 => vec![line("refused", it.error_code, None)],
@@ -589,7 +589,7 @@ fn answers(reply: &Reply) -> Vec<String> {
             Ok(block) => format!("ids {block:?}"),
             Err(refused) => line("refused", refused.code.0, refused.message.as_deref()),
         }],
-        other => administration::answers(other).expect("every answer is known"),
+        other => administration::answers(other).expect("every reply has a format"),
     }
 }
 
@@ -597,7 +597,7 @@ fn shortened(text: &str) -> String {
     if text.len() <= 300 { text.to_owned() } else { format!("{}... ({} bytes)", &text[..60], text.len()) }
 }
 
-/// Quotas, passwords, rights and tokens.
+/// Formats the records of quotas, SCRAM credentials, ACLs and tokens.
 fn of_users(record: &MetadataRecord) -> String {
     match record {
         MetadataRecord::ClientQuota(it) => {

@@ -15,13 +15,14 @@
 //! +N (seconds pass)       clock N (the wall's is set forward by N seconds)       restart [SETTING=VALUE ...]       counts
 //! pending PRODUCER GROUP TOPIC-P=OFFSET        commit-transaction PRODUCER       abort-transaction PRODUCER
 //! ```
-//! WHO is a client; what it is answered, now or later, comes under its name. A member of the consumer protocol has its
-//! client's name, where `as` does not say otherwise; who enters says that it has nothing, and how long a rebalance may take
-//! (not with `timeout=none`). Ids that are given out end in a number that counts those of one client or instance, and stands
-//! for the whole id. `[a,b]` as metadata is a consumer's subscription to these topics, `[a,b|a:0,1;b:2]` with what it has;
-//! `(a:0,1;b:2)` is an assignment of partitions. `TOPIC#N` has the topic id N. `-` is an empty text or list, `_` a space.
-//! Times are in seconds and begin with 0. What is due at once comes with what made it due; a line with nothing but a time
-//! says when what follows happened.
+//! WHO is a client; its responses, immediate or later, are printed under its name. A member of the consumer
+//! protocol uses its client's name as its id, unless `as` is given. `enter` reports no owned partitions and a
+//! rebalance timeout (omitted with `timeout=none`). Generated member ids are shortened to the client or
+//! instance name and a counter. `[a,b]` as metadata is a consumer's subscription to these topics, and
+//! `[a,b|a:0,1;b:2]` adds its owned partitions; `(a:0,1;b:2)` is an assignment. `TOPIC#N` has the topic id N.
+//! `-` is an empty string or list, `_` a space. Times are in seconds from 0. Timers that are due immediately
+//! are printed with the command that caused them; a line with only a time shows when the following lines
+//! happened.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,20 +48,20 @@ pub(crate) struct GroupsUnderTest {
     settings: GroupSettings,
     pub(crate) image: Image,
     now_ms: i64,
-    /// By how much the wall's clock was set forward.
+    /// How far the wall clock was set forward.
     wall_ahead_ms: i64,
-    /// By what they begin with.
+    /// The number of generated member ids, by prefix.
     ids_given: BTreeMap<String, u64>,
-    /// Those of the consumer protocol begin with nothing: the whole ids and their short forms.
+    /// The short form of each consumer-protocol member id. These ids have no prefix.
     ids: BTreeMap<String, String>,
     tickets: u64,
-    /// Who asked what in which version, and is not answered yet.
+    /// The client and version of each request that has no reply yet.
     pub(crate) asked: BTreeMap<Ticket, (String, i16)>,
     /// Every record so far.
     pub(crate) history: Vec<GroupRecord>,
 }
 
-/// 0 would be no time at all to an assignment.
+/// Not 0, which as an assignment timestamp would mean "never".
 const START: i64 = 1_000_000;
 
 impl GroupsUnderTest {
@@ -82,7 +83,7 @@ impl GroupsUnderTest {
         it
     }
 
-    /// Runs a command and says what came of it.
+    /// Runs a command and returns its output lines.
     pub(crate) fn command(&mut self, line: &str) -> Vec<String> {
         let words: Vec<&str> = line.split(' ').collect();
         if let Some(seconds) = line.strip_prefix('+') {
@@ -140,7 +141,7 @@ impl GroupsUnderTest {
         }
     }
 
-    /// Runs a request, and nothing of what is due after it.
+    /// Runs a request without the timers that become due after it.
     pub(crate) fn ask(&mut self, line: &str) -> Vec<String> {
         let words: Vec<&str> = line.split(' ').collect();
         let command = self.parse(words[0], words[1], &words[2..]);
@@ -162,7 +163,7 @@ impl GroupsUnderTest {
             self.history.push(record);
         }
         for answer in decision.reply {
-            let (who, version) = self.asked.remove(&answer.ticket).expect("each request is answered once");
+            let (who, version) = self.asked.remove(&answer.ticket).expect("each request gets exactly one reply");
             self.learn_id(&answer.reply);
             let told = shown::reply(&answer.reply, version, &who, &self.image);
             lines.extend(told.into_iter().map(|line| format!("{who} {line}")));
@@ -284,7 +285,7 @@ impl GroupsUnderTest {
         }
     }
 
-    /// Who asks for an id gets the next one.
+    /// Supplies the next generated member id for a prefix.
     fn give_id<Request>(&mut self, asked: &mut Asked<Request>, prefix: &str) {
         let number = self.ids_given.entry(prefix.to_owned()).or_default();
         *number += 1;
@@ -350,7 +351,7 @@ impl GroupsUnderTest {
     }
 }
 
-/// Tells what it begins with, as the ids of the consumer protocol do not.
+/// A UUID that encodes the prefix, since consumer-protocol member ids have none.
 fn fresh_id(prefix: &str, number: u64) -> Uuid {
     let sum = prefix.bytes().fold(0_u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into()));
     Uuid::from_u64_pair(u64::from(sum) << 32, number)

@@ -1,4 +1,4 @@
-//! A small random number generator: the tests say which seed failed.
+//! A small seeded random number generator. Failures report the seed.
 #![allow(dead_code, reason = "not every test needs all of it")]
 
 pub(crate) struct Random(pub(crate) u64);
@@ -13,7 +13,7 @@ impl Random {
         from[self.below(from.len() as u64) as usize]
     }
 
-    /// Once in so many times.
+    /// Returns true with probability 1/`times`.
     pub(crate) fn once_in(&mut self, times: u64) -> bool {
         self.below(times) == 0
     }

@@ -7,9 +7,10 @@
 //! written [ID ...]  (partitions have the markers of these; without ids, all that were given out)
 //! epoch ID EPOCH (as if it had been reached by now)       +N (seconds pass)       restart [SETTING=VALUE ...]       counts
 //! ```
-//! WHO is a client; what it is answered, now or later, comes under its name. `v1` is a client that keeps its epoch from one
-//! transaction to the next. Producer ids are given out from 1000 on. A line that begins with `!` says what is to be written into
-//! partitions. Times are in seconds and begin with 0; a line with nothing but a time says when what follows happened.
+//! WHO is a client; its responses, immediate or later, are printed under its name. `v1` is a client that
+//! keeps its epoch from one transaction to the next. Producer ids are allocated from 1000. A line that starts
+//! with `!` shows markers to be written to partitions. Times are in seconds from 0; a line with only a time
+//! shows when the following lines happened.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,16 +30,16 @@ pub(crate) struct TransactionsUnderTest {
     image: Image,
     now_ms: i64,
     tickets: u64,
-    /// Who waits for an answer, and with what if it has to be asked again with a new producer id.
+    /// The client of each request without a reply, and the command to repeat if it needs a new producer id.
     asked: BTreeMap<Ticket, (String, Option<Command>)>,
     producer_ids: i64,
-    /// Given out, and not written yet.
+    /// Markers passed to the writer and not written yet.
     pub(crate) markers: Vec<Markers>,
     /// Every record so far.
     pub(crate) history: Vec<TransactionRecord>,
 }
 
-/// What waits for markers.
+/// The client name of the marker writer.
 const WRITER: &str = "!";
 
 impl TransactionsUnderTest {
@@ -67,7 +68,7 @@ impl TransactionsUnderTest {
         it
     }
 
-    /// Runs a command and says what came of it.
+    /// Runs a command and returns its output lines.
     pub(crate) fn command(&mut self, line: &str) -> Vec<String> {
         let words: Vec<&str> = line.split(' ').collect();
         if let Some(seconds) = line.strip_prefix('+') {
@@ -118,7 +119,7 @@ impl TransactionsUnderTest {
             self.history.push(record);
         }
         for Answer { ticket, reply } in decision.reply {
-            let (who, again) = self.asked.remove(&ticket).expect("each request is answered once");
+            let (who, again) = self.asked.remove(&ticket).expect("each request gets exactly one reply");
             match reply {
                 Reply::NeedsProducerId => lines.extend(self.with_producer_id(&who, again.unwrap())),
                 Reply::NextMarkers(markers) => {
@@ -179,7 +180,7 @@ impl TransactionsUnderTest {
         lines
     }
 
-    /// Who waits is gone, and so are markers that were not written.
+    /// Simulates a restart, which loses parked requests and unwritten markers.
     pub(crate) fn restart(&mut self, settings: &[&str]) -> Vec<String> {
         for word in settings {
             let (name, value) = word.split_once('=').unwrap();
@@ -317,6 +318,6 @@ fn said(reply: Reply) -> Vec<String> {
         Reply::List(ids) => {
             ids.iter().map(|it| format!("lists {} {} {}", it.id, it.producer_id, it.state)).collect()
         }
-        other => panic!("{other:?} is no client's"),
+        other => panic!("{other:?} is not a reply to a client"),
     }
 }

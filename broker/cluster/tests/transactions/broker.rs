@@ -1,5 +1,5 @@
-//! A broker in memory: the transactions' machine with its log, and partitions with theirs. What is not flushed is gone when it is
-//! killed, and nobody is answered before.
+//! An in-memory broker: the transaction coordinator with its log, and partitions with theirs. Unflushed data
+//! is lost when it is killed, and responses are sent only after a flush.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use protocol::error_code::ErrorCode;
 
 use super::partition::{Batch, Partition};
 
-/// What a client asks for.
+/// A client's request.
 #[derive(Clone, Debug)]
 pub(crate) enum Request {
     Introduce(InitProducerId),
@@ -23,13 +23,14 @@ pub(crate) enum Request {
     End(EndTxn),
 }
 
-/// As whom the producer goes on, or why it does not.
+/// The producer id and epoch to continue with, or an error.
 pub(crate) type Outcome = Result<ProducerEpoch, ErrorCode>;
 
-/// What an answer of the machine is for.
+/// The purpose of a command that awaits its reply from the coordinator.
 enum Asked {
     Client(u64, Request),
-    /// A batch that waits for leave, and how many markers its partition had of the producer when it was asked for.
+    /// A batch that awaits verification, with the number of the producer's markers in its partition when that
+    /// was requested.
     Admission(u64, Batch, usize),
     MarkerWriter,
     MarkersWritten,
@@ -41,16 +42,16 @@ pub(crate) struct Broker {
     pub(crate) now_ms: i64,
     log: Vec<TransactionRecord>,
     flushed: usize,
-    /// Answers of the machine, and up to where its log has to be flushed before they are given.
+    /// The coordinator's replies, each with the log position that must be flushed before it is sent.
     given: Vec<(usize, Ticket, Reply)>,
     asked: BTreeMap<Ticket, Asked>,
     numbers: u64,
     producer_ids: i64,
     pub(crate) partitions: Vec<Partition>,
     markers: Vec<Markers>,
-    /// Markers that are written, and up to where partitions have to be flushed before they count.
+    /// Written markers, with the position to which each partition must be flushed before they count.
     written: Vec<(Ended, Vec<(usize, usize)>)>,
-    /// By the request's number.
+    /// Responses by request number.
     pub(crate) answers: BTreeMap<u64, Outcome>,
 }
 
@@ -82,7 +83,7 @@ impl Broker {
         broker
     }
 
-    /// The number under which the answer will be found.
+    /// Sends a request and returns the number under which its response will appear.
     pub(crate) fn ask(&mut self, request: &Request) -> u64 {
         self.numbers += 1;
         let number = self.numbers;
@@ -99,11 +100,11 @@ impl Broker {
             Request::Introduce(it) => Command::InitProducerId(ticket, it),
             Request::Add(it) => Command::AddPartitions(ticket, it),
             Request::End(it) => Command::EndTxn(ticket, it),
-            Request::Append(_) => unreachable!("a partition is asked"),
+            Request::Append(_) => unreachable!("appends go to a partition"),
         });
     }
 
-    /// The first batch of a transaction waits until the coordinator knows of it.
+    /// The first batch of a transaction waits until the coordinator has confirmed the partition.
     fn append(&mut self, number: u64, batch: Batch) {
         let partition = &mut self.partitions[batch.partition];
         if partition.has_transaction_of(batch.producer) {
@@ -150,7 +151,7 @@ impl Broker {
     pub(crate) fn flush_log(&mut self) {
         self.flushed = self.log.len();
         for (_, ticket, reply) in std::mem::take(&mut self.given) {
-            let asked = self.asked.remove(&ticket).expect("each is answered once");
+            let asked = self.asked.remove(&ticket).expect("each command gets exactly one reply");
             self.answer(asked, reply);
         }
     }
@@ -176,7 +177,7 @@ impl Broker {
                 self.wait_for_markers();
             }
             (Asked::MarkersWritten, Reply::MarkersWritten) => {}
-            (_, other) => panic!("{other:?} answers something else"),
+            (_, other) => panic!("{other:?} does not match its command"),
         }
     }
 
@@ -193,7 +194,7 @@ impl Broker {
     fn admitted(&mut self, number: u64, batch: Batch, markers: usize, error: ErrorCode) {
         let has_ended = self.partitions[batch.partition].markers_of(batch.producer.producer_id) != markers;
         match error {
-            // The leave was for the transaction before.
+            // The confirmation was for the previous transaction.
             ErrorCode::NONE if has_ended => self.append(number, batch),
             ErrorCode::NONE => self.put(number, &batch),
             error => _ = self.answers.insert(number, Err(error)),
@@ -217,7 +218,7 @@ impl Broker {
         self.written.push((markers.ended, ends));
     }
 
-    /// Says which transactions are known in all of their partitions.
+    /// Reports the transactions whose markers are flushed in all their partitions.
     pub(crate) fn complete(&mut self) {
         let partitions = &self.partitions;
         let is_flushed = |(_, ends): &mut (Ended, Vec<(usize, usize)>)| {
@@ -235,7 +236,7 @@ impl Broker {
         }
     }
 
-    /// The last record says that the epoch was raised, whether it was or not.
+    /// Makes the last record claim an epoch bump, whether or not there was one.
     pub(crate) fn claim_raised_epoch(&mut self) {
         let last = self.log.last_mut().and_then(|record| record.value.as_mut()).unwrap();
         last.client_transaction_version = ClientVersion::RaisesEpoch as i16;
@@ -257,7 +258,7 @@ impl Broker {
         self.log.iter().for_each(|record| self.machine.apply(record));
         let now = Moment { wall: Timestamp(self.now_ms), uptime: Uptime(self.now_ms) };
         let loaded = self.machine.loaded(&self.image, now);
-        assert!(loaded.records.is_empty() && loaded.reply.is_empty(), "nobody has asked yet");
+        assert!(loaded.records.is_empty() && loaded.reply.is_empty(), "loading produces no records or replies");
         self.wait_for_markers();
     }
 

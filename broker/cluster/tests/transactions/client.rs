@@ -1,4 +1,4 @@
-//! A producer under a transactional id: one request at a time, asked again until it is answered.
+//! A transactional producer that sends one request at a time and retries it until it gets a response.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,19 +11,19 @@ use super::broker::{Outcome, Request};
 use super::partition::Batch;
 use super::random::Random;
 
-/// What may become of a transaction, as its client knows it.
+/// A transaction's outcome, as far as its client knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Committed,
     Aborted,
-    /// Nobody heard the answer.
+    /// The response to the commit never arrived.
     Either,
 }
 
 /// The protocol of each request of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Versions {
-    /// `None`: left to Produce.
+    /// `None` if Produce adds the partitions implicitly.
     pub(crate) add: Option<ClientVersion>,
     pub(crate) produce: ClientVersion,
     pub(crate) end: ClientVersion,
@@ -33,7 +33,7 @@ impl Versions {
     pub(crate) const OLD: Self = Self { add: Some(KeepsEpoch), produce: KeepsEpoch, end: KeepsEpoch };
     pub(crate) const NEW: Self = Self { add: None, produce: RaisesEpoch, end: RaisesEpoch };
 
-    /// Every mix that adds its partitions in some way.
+    /// Every combination that adds its partitions in some way.
     pub(crate) fn all() -> Vec<Self> {
         let mut all = Vec::new();
         for add in [None, Some(KeepsEpoch), Some(RaisesEpoch)] {
@@ -48,7 +48,7 @@ impl Versions {
 
 pub(crate) struct Client {
     at: usize,
-    /// Each transaction takes one of them.
+    /// Each transaction picks one of these.
     choices: Vec<Versions>,
     versions: Versions,
     producer: Option<ProducerEpoch>,
@@ -59,7 +59,7 @@ pub(crate) struct Client {
     sent: usize,
     sequences: BTreeMap<usize, i32>,
     added: BTreeSet<usize>,
-    /// What is under way, and its number.
+    /// The request in flight, with its number.
     pub(crate) waits: Option<(u64, Request)>,
     /// By transaction: its fate, and how many records it has.
     pub(crate) ledger: BTreeMap<u32, (Fate, usize)>,
@@ -83,7 +83,8 @@ impl Client {
         }
     }
 
-    /// Whether what it asks may arrive late, or twice, without harm: of an epoch that several transactions share it may not.
+    /// Whether the client's requests may safely arrive late or twice, which is not so if transactions share
+    /// an epoch.
     pub(crate) fn may_repeat(&self) -> bool {
         self.choices == [Versions::NEW]
     }
@@ -140,7 +141,7 @@ impl Client {
                 self.become_producer(producer);
                 self.begin(random);
             }
-            // It was aborted because it took too long.
+            // The transaction was aborted because it timed out.
             (Request::End(it), Err(ErrorCode::INVALID_TXN_STATE)) if it.is_commit => {
                 self.note(Fate::Aborted);
                 self.producer = None;
@@ -149,7 +150,7 @@ impl Client {
         }
     }
 
-    /// It is gone, or was told that it is no longer the producer. Another begins in its place.
+    /// The producer died or was fenced. A new one takes its place.
     pub(crate) fn give_up(&mut self) {
         let was_committing = self.producer.is_some() && self.sent == self.records.len() && self.is_commit;
         if self.producer.is_some() {
@@ -168,7 +169,7 @@ impl Client {
 
     fn begin(&mut self, random: &mut Random) {
         self.transaction += 1;
-        // Kafka: in an epoch that goes on, only AddPartitionsToTxn waits for the markers of the transaction before.
+        // Kafka: within one epoch, only AddPartitionsToTxn waits for the previous transaction's markers.
         self.versions = self.choices[random.below(self.choices.len() as u64) as usize];
         if !self.sequences.is_empty() {
             self.versions.add.get_or_insert(RaisesEpoch);

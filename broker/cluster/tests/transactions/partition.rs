@@ -1,4 +1,4 @@
-//! A partition in memory: records and markers, and what the real log keeps of producers.
+//! An in-memory partition: records, markers, and the producer state that a real log keeps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,10 +7,10 @@ use cluster::transactions::{ClientVersion, Markers};
 use protocol::error_code::ErrorCode;
 use storage::producers::{self, Check, CheckMarker, Producers};
 
-/// Says of a record whose it is: the client, its transaction, and which of that transaction's.
+/// Identifies a record: its client, its transaction, and its index in that transaction.
 pub(crate) type Tag = (usize, u32, usize);
 
-/// One record of a transaction, on its way.
+/// A produce request with one record of a transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct Batch {
     pub(crate) id: String,
@@ -31,7 +31,7 @@ pub(crate) struct Partition {
     log: Vec<Entry>,
     pub(crate) flushed: usize,
     producers: Producers,
-    /// Requests that wait for a flush: up to where, number, and of whom.
+    /// Requests that wait for a flush: log position, request number and producer.
     waiting: Vec<(usize, u64, ProducerEpoch)>,
     last_stable: i64,
 }
@@ -76,7 +76,7 @@ impl Partition {
         Ok(())
     }
 
-    /// The end of a transaction, as the broker writes it.
+    /// Writes a transaction's marker, as the broker does.
     pub(crate) fn end_transaction(&mut self, markers: &Markers) {
         let producer = markers.ended.producer;
         let is_late =
@@ -90,7 +90,7 @@ impl Partition {
         }
     }
 
-    /// Who is answered by that.
+    /// Flushes the log and returns the requests that this acknowledges.
     pub(crate) fn flush(&mut self) -> Vec<(u64, ProducerEpoch)> {
         self.flushed = self.log.len();
         self.check_last_stable();
@@ -100,16 +100,16 @@ impl Partition {
             .collect()
     }
 
-    /// Readers of committed records have been told that they may go so far.
+    /// Asserts that the last stable offset never falls.
     fn check_last_stable(&mut self) {
         let high_watermark = self.flushed as i64;
         self.producers.replicated_up_to(high_watermark);
         let last_stable = self.producers.first_unstable_offset().unwrap_or(i64::MAX).min(high_watermark);
-        assert!(last_stable >= self.last_stable, "it went back from {} to {last_stable}", self.last_stable);
+        assert!(last_stable >= self.last_stable, "the last stable offset fell from {} to {last_stable}", self.last_stable);
         self.last_stable = last_stable;
     }
 
-    /// What was not flushed is gone.
+    /// Drops everything that was not flushed.
     pub(crate) fn cut(&mut self) {
         self.log.truncate(self.flushed);
         self.waiting.clear();
@@ -123,7 +123,8 @@ impl Partition {
         self.check_last_stable();
     }
 
-    /// What a reader of committed records gets, in order. The error says who has a transaction open.
+    /// The records that a read_committed consumer gets, in order. The error lists the producers with an open
+    /// transaction.
     pub(crate) fn committed(&self) -> Result<Vec<Tag>, Vec<i64>> {
         let mut open: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
         let mut committed = BTreeSet::new();
@@ -138,7 +139,7 @@ impl Partition {
         }
         let tag = |offset: &usize| match &self.log[*offset] {
             Entry::Record(_, tag) => *tag,
-            Entry::Marker(_) => unreachable!("a marker is no record"),
+            Entry::Marker(_) => unreachable!("a committed offset holds a record, not a marker"),
         };
         if open.is_empty() {
             Ok(committed.iter().map(tag).collect())

@@ -1,5 +1,5 @@
-//! A bare io_uring loop, nothing else: what the disk itself gives.
-#![allow(unsafe_code, reason = "the point is to have nothing in between")]
+//! A bare io_uring write loop that measures the disk's own performance as a baseline.
+#![allow(unsafe_code, reason = "the baseline uses io_uring without any wrapper")]
 
 use std::fs::{File, OpenOptions};
 use std::os::fd::AsRawFd;
@@ -12,7 +12,7 @@ use io_uring::{IoUring, opcode, types};
 use rustix::time::{ClockId, clock_gettime};
 use storage::buffer::Buffer;
 
-/// A file whose blocks have been written, as a recycled segment's have.
+/// Creates a file whose blocks have all been written, like those of a recycled segment.
 pub(crate) fn written(path: &Path) -> File {
     let mut options = OpenOptions::new();
     let file =
@@ -26,9 +26,9 @@ pub(crate) fn written(path: &Path) -> File {
     file
 }
 
-/// What a run took.
+/// The result of one benchmark run.
 pub(crate) struct Took {
-    /// Nanoseconds of each operation.
+    /// Latency of each operation, in nanoseconds.
     pub(crate) times: Histogram<u64>,
     pub(crate) elapsed: Duration,
     pub(crate) cpu_us: u64,
@@ -53,7 +53,7 @@ impl Took {
 pub(crate) const TITLE: &str =
     "                                                p50 us    p99 us     ops/s  CPU us/op";
 
-/// Writes of `bytes`, `depth` under way at once, for so long.
+/// Issues writes of `bytes` bytes for `time`, keeping `depth` of them in flight.
 pub(crate) fn run(file: &File, bytes: usize, depth: usize, durable: bool, time: Duration) -> Took {
     let mut builder = IoUring::builder();
     builder.setup_coop_taskrun().setup_single_issuer();
@@ -64,7 +64,8 @@ pub(crate) fn run(file: &File, bytes: usize, depth: usize, durable: bool, time: 
         .iter_mut()
         .map(|buffer| libc::iovec { iov_base: buffer.whole().as_mut_ptr().cast(), iov_len: bytes })
         .collect();
-    // SAFETY: the buffers outlive the ring's use of them: each loop below ends with all reaped.
+    // SAFETY: the buffers outlive the ring's use of them: the loop below exits only after reaping all
+    // completions.
     unsafe { ring.submitter().register_buffers(&vectors).unwrap() };
     let mut times = Histogram::<u64>::new(3).unwrap();
     let mut began = vec![Instant::now(); depth];

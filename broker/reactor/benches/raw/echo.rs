@@ -1,6 +1,6 @@
-//! A bare io_uring loop that answers requests of one size, nothing else: what the network itself gives, by each way to read and
-//! to write.
-#![allow(unsafe_code, reason = "the point is to have nothing in between")]
+//! A bare io_uring loop that responds to fixed-size requests. It measures the network's baseline performance
+//! for each way of reading and writing.
+#![allow(unsafe_code, reason = "the baseline uses io_uring without any wrapper")]
 
 use std::net::{TcpListener, TcpStream};
 use std::os::fd::{AsRawFd, RawFd};
@@ -13,11 +13,11 @@ use storage::buffer::Buffer;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Receive {
-    /// The ring tells of readiness, a system call takes what is there.
+    /// The ring reports readiness, then a system call reads the available data.
     Readiness,
-    /// One operation a read. The kernel picks a buffer when something comes.
+    /// One ring operation per read. The kernel picks a buffer when data arrives.
     Once,
-    /// One operation for all reads of a connection.
+    /// One ring operation for all reads of a connection.
     Multishot,
 }
 
@@ -30,7 +30,7 @@ pub(crate) enum Answer {
 struct Server {
     ring: IoUring,
     sockets: Vec<TcpStream>,
-    /// Bytes of a request that have come.
+    /// Bytes of the current request received so far, per connection.
     have: Vec<usize>,
     pool: Pool,
     receive: Receive,
@@ -39,7 +39,7 @@ struct Server {
     answer: Vec<u8>,
 }
 
-/// Serves so many connections until all are closed.
+/// Accepts `connections` connections and serves them until all are closed.
 pub(crate) fn serve(
     listener: &TcpListener,
     connections: usize,
@@ -70,7 +70,8 @@ pub(crate) fn serve(
 
 impl Server {
     fn push(&mut self, entry: &Entry) {
-        // SAFETY: the pool and the answer outlive the ring's use of them: all connections are closed at the end.
+        // SAFETY: the pool and the response outlive the ring's use of them: all connections are closed at the
+        // end.
         while unsafe { self.ring.submission().push(entry) }.is_err() {
             self.ring.submit().unwrap();
         }
@@ -82,7 +83,7 @@ impl Server {
             Receive::Readiness => opcode::PollAdd::new(fd, libc::POLLIN as u32).build(),
             Receive::Once => opcode::Recv::new(fd, std::ptr::null_mut(), 0)
                 .buf_group(0)
-                // There is nothing yet: the kernel need not try.
+                // No data is available yet, so the kernel can skip the initial read attempt.
                 .ioprio(RECVSEND_POLL_FIRST)
                 .build()
                 .flags(io_uring::squeue::Flags::BUFFER_SELECT),
@@ -91,7 +92,7 @@ impl Server {
         self.push(&entry.user_data(at as u64));
     }
 
-    /// False if the connection is closed.
+    /// Handles a read completion. Returns false if the connection is closed.
     fn has_come(&mut self, completion: &cqueue::Entry) -> bool {
         let at = completion.user_data() as usize;
         let bytes = if self.receive == Receive::Readiness {
@@ -123,9 +124,9 @@ impl Server {
         let (fd, bytes) = (self.sockets[at].as_raw_fd(), self.answer.len());
         match self.send {
             Answer::Call => {
-                // SAFETY: the answer is there for as long as the call takes.
+                // SAFETY: the response buffer is valid for the duration of the call.
                 let sent = unsafe { libc::send(fd, self.answer.as_ptr().cast(), bytes, libc::MSG_DONTWAIT) };
-                assert!(sent == bytes as isize || sent < 0, "small answers are taken whole");
+                assert!(sent == bytes as isize || sent < 0, "a small response was only partly sent");
             }
             Answer::Ring => {
                 let send = opcode::Send::new(types::Fd(fd), self.answer.as_ptr(), bytes as u32);
@@ -135,7 +136,7 @@ impl Server {
     }
 }
 
-/// None if there was nothing after all.
+/// Reads without blocking. Returns `None` if no data was available.
 fn receive(fd: RawFd, into: &mut [u8]) -> Option<usize> {
     // SAFETY: the kernel writes into the slice only.
     let came = unsafe { libc::recv(fd, into.as_mut_ptr().cast(), into.len(), libc::MSG_DONTWAIT) };
@@ -143,7 +144,7 @@ fn receive(fd: RawFd, into: &mut [u8]) -> Option<usize> {
     (!is_empty).then_some(usize::try_from(came).unwrap_or(0))
 }
 
-/// Buffers that the kernel picks from.
+/// Provided buffers, from which the kernel picks one for each read.
 struct Pool {
     entries: Buffer,
     memory: Buffer,
@@ -155,7 +156,7 @@ impl Pool {
         let entries = Buffer::heap(usize::from(BUFFERS) * size_of::<BufRingEntry>());
         let mut pool = Self { entries, memory: Buffer::heap(usize::from(BUFFERS) * BUFFER_BYTES), tail: 0 };
         let address = pool.entries.whole().as_mut_ptr() as u64;
-        // SAFETY: the memory is aligned to pages and outlives the ring's use of it.
+        // SAFETY: the memory is page-aligned and outlives the ring's use of it.
         unsafe { ring.submitter().register_buf_ring_with_flags(address, BUFFERS, 0, 0) }.unwrap();
         (0..BUFFERS).for_each(|buffer| pool.give(buffer));
         pool
@@ -164,7 +165,7 @@ impl Pool {
     fn give(&mut self, buffer: u16) {
         let first: *mut BufRingEntry = self.entries.whole().as_mut_ptr().cast();
         let memory = &mut self.memory.whole()[usize::from(buffer) * BUFFER_BYTES..][..BUFFER_BYTES];
-        // SAFETY: there are `BUFFERS` entries, and the kernel reads none behind the tail.
+        // SAFETY: there are `BUFFERS` entries, and the kernel reads none past the tail.
         unsafe {
             let entry = &mut *first.add(usize::from(self.tail % BUFFERS));
             entry.set_addr(memory.as_mut_ptr() as u64);
@@ -179,7 +180,7 @@ impl Pool {
 
 const BUFFERS: u16 = 256;
 const BUFFER_BYTES: usize = 16 << 10;
-/// Completions of answers.
+/// The `user_data` of send completions.
 const SENT: u64 = u64::MAX;
 /// `IORING_RECVSEND_POLL_FIRST`.
 const RECVSEND_POLL_FIRST: u16 = 1;

@@ -1,19 +1,20 @@
-//! Limits of this process's control groups, in the files of either version.
+//! Reads this process's cgroup limits, for cgroup v1 and v2.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Where control groups are mounted.
+/// The cgroup mount point.
 pub(super) fn root() -> &'static Path {
     Path::new("/sys/fs/cgroup")
 }
 
-/// The groups that this process is in, as the kernel lists them.
+/// This process's cgroups, as listed in `/proc/self/cgroup`.
 pub(super) fn groups() -> String {
     fs::read_to_string("/proc/self/cgroup").unwrap_or_default()
 }
 
-/// The smallest limit from this process's group up to the root. `v2` and `v1` read a group's folder.
+/// Returns the smallest limit from this process's cgroup up to the root. `v2` and `v1` read the limit from a
+/// cgroup's directory.
 pub(super) fn smallest<T: PartialOrd>(
     root: &Path,
     groups: &str,
@@ -45,8 +46,8 @@ pub(super) fn smallest<T: PartialOrd>(
     smallest
 }
 
-/// The group's folder and all above it. Inside a container the path may be the host's: folders that
-/// are not there simply say nothing, and the root is the container's own.
+/// Returns the cgroup's directory and its ancestors. Inside a container the path may be the host's: missing
+/// directories yield no limit, and the root is the container's own cgroup.
 fn up_to_root(root: &Path, path: &str) -> Vec<PathBuf> {
     root.join(path).ancestors().take_while(|folder| folder.starts_with(root)).map(Path::to_path_buf).collect()
 }

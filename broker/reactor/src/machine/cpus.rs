@@ -1,4 +1,4 @@
-//! Which CPUs this process may use, and how much of them: affinity mask and cgroup quota.
+//! The CPUs available to this process: affinity mask and cgroup quota.
 
 use std::fs;
 use std::io;
@@ -8,17 +8,17 @@ use rustix::thread::{CpuSet, sched_getaffinity};
 
 use super::cgroup::{self, smallest};
 
-/// The CPUs a process is allowed.
+/// The CPUs that this process may use.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Allowed {
-    /// Numbers as the kernel counts them, ascending; never empty.
+    /// The kernel's CPU numbers, ascending; never empty.
     pub cpus: Vec<usize>,
-    /// CPU time per time that the cgroup grants, if it limits it: 1.5 is one and a half CPUs.
+    /// The cgroup CPU quota, if any; 1.5 means one and a half CPUs.
     pub quota: Option<f64>,
 }
 
 impl Allowed {
-    /// How many cores make sense: one per CPU, but no more than the quota can keep busy.
+    /// The recommended number of cores: one per CPU, but no more than the quota can keep busy.
     pub fn cores(&self) -> usize {
         let quota = self.quota.map_or(usize::MAX, whole_cores);
         self.cpus.len().min(quota)
@@ -26,21 +26,21 @@ impl Allowed {
 }
 
 fn whole_cores(quota: f64) -> usize {
-    // The cast saturates, which is what a huge quota should do.
+    // The cast saturates, which is correct for a huge quota.
     quota.ceil().max(1.0) as usize
 }
 
-/// Reads the affinity mask and the cgroup quota (both versions) of this process.
+/// Reads this process's affinity mask and cgroup (v1 or v2) quota.
 pub fn allowed_cpus() -> io::Result<Allowed> {
     let mask = sched_getaffinity(None)?;
     let cpus: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|cpu| mask.is_set(*cpu)).collect();
     if cpus.is_empty() {
-        return Err(io::Error::other("the affinity mask names no CPU"));
+        return Err(io::Error::other("the CPU affinity mask is empty"));
     }
     Ok(Allowed { cpus, quota: quota(cgroup::root(), &cgroup::groups()) })
 }
 
-/// What the smallest limit in this process's group and those above it allows, in CPUs.
+/// Returns the smallest quota of this process's cgroup and its ancestors, in CPUs.
 fn quota(root: &Path, groups: &str) -> Option<f64> {
     smallest(root, groups, "cpu", v2_limit, v1_limit)
 }
@@ -57,7 +57,7 @@ fn v1_limit(group: &Path) -> Option<f64> {
     ratio(quota.trim(), period.trim())
 }
 
-/// None for `max` and `-1`, which mean no limit.
+/// Returns `None` for `max` and `-1`, which mean no limit.
 fn ratio(quota: &str, period: &str) -> Option<f64> {
     let quota: u32 = quota.parse().ok()?;
     let period: u32 = period.parse().ok().filter(|period| *period > 0)?;
@@ -68,7 +68,7 @@ fn ratio(quota: &str, period: &str) -> Option<f64> {
 mod tests {
     use super::*;
 
-    /// Lays out control files below a fresh folder and reads the quota there.
+    /// Creates cgroup files in a new directory and checks the quota read from them.
     fn check(files: &[(&str, &str)], groups: &str, expected: Option<f64>) {
         let root = std::env::temp_dir().join(format!("cgroup-{}-{:x}", std::process::id(), unique(files)));
         for (path, text) in files {

@@ -1,4 +1,4 @@
-//! What a data directory's filesystem and device can do, tried before anything is written there.
+//! Probes the capabilities of a data directory's filesystem and device before any data is written.
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
@@ -11,25 +11,25 @@ use rustix::io::{ReadWriteFlags, pwritev2};
 use storage::buffer::Buffer;
 use storage::disk::BLOCK_BYTES;
 
-/// What was found of one data directory.
+/// The result of probing one data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DirFacts {
     pub path: PathBuf,
-    /// The filesystem's name, such as `ext4`.
+    /// The filesystem type, such as `ext4`.
     pub filesystem: Option<String>,
-    /// The device or whatever else is mounted.
+    /// The mount source, usually a block device.
     pub device: Option<String>,
     pub direct: Direct,
     pub write_cache: WriteCache,
 }
 
-/// Whether files can bypass the page cache.
+/// Whether the filesystem supports `O_DIRECT`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Direct {
     Yes,
-    /// The reason; writes then go through the page cache, with fdatasync.
+    /// Unsupported, for the given reason. Writes go through the page cache, with fdatasync.
     No(String),
-    /// There was no room to try.
+    /// There was no free space for the probe.
     Untested,
 }
 
@@ -39,14 +39,14 @@ impl Direct {
     }
 }
 
-/// What the device does with a write before it is on stable storage.
+/// The device's write cache mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteCache {
-    /// A volatile cache: every durable write costs a flush.
+    /// A volatile cache: every durable write costs a device cache flush.
     Volatile,
-    /// As `Volatile`, but a single write can be forced through (FUA).
+    /// Like `Volatile`, but a single write can be forced to stable storage (FUA).
     Forced,
-    /// None that could be lost.
+    /// No volatile cache.
     None,
     Unknown,
 }
@@ -59,7 +59,7 @@ impl fmt::Display for DirFacts {
         match &self.direct {
             Direct::Yes => f.write_str("direct I/O, ")?,
             Direct::No(why) => write!(f, "NO DIRECT I/O ({why}): slower, through the page cache, ")?,
-            Direct::Untested => f.write_str("no room left to test direct I/O, ")?,
+            Direct::Untested => f.write_str("no free space to test direct I/O, ")?,
         }
         f.write_str(match self.write_cache {
             WriteCache::Volatile => "volatile write cache",
@@ -70,7 +70,7 @@ impl fmt::Display for DirFacts {
     }
 }
 
-/// Looks at a data directory and writes, reads back and removes a file in it.
+/// Inspects a data directory, and writes, reads back and removes a probe file in it.
 pub(super) fn inspect(path: &Path) -> io::Result<DirFacts> {
     let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
     let facts = fs::metadata(path).map_err(named)?;
@@ -80,7 +80,8 @@ pub(super) fn inspect(path: &Path) -> io::Result<DirFacts> {
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let mount = mount_id(path).and_then(|id| mount_of(&mounts, id));
     let (filesystem, device) = mount.unzip();
-    // A filesystem on several devices, or with volumes of its own, gives its files numbers that belong to no device.
+    // On a filesystem with several devices or with subvolumes, `st_dev` identifies no real device, so prefer
+    // the mount source.
     let source = device.as_ref().and_then(|device| fs::metadata(device).ok()).filter(is_device);
     let number = source.map_or(facts.dev(), |device| device.rdev());
     let queue = Path::new("/sys/dev/block").join(format!("{}:{}", major(number), minor(number)));
@@ -97,13 +98,13 @@ fn is_device(facts: &fs::Metadata) -> bool {
     facts.file_type().is_block_device()
 }
 
-/// The mount that a path lies in, as the kernel counts them (Linux 5.8).
+/// Returns the id of the mount that contains `path` (needs Linux 5.8).
 fn mount_id(path: &Path) -> Option<u64> {
     let facts = statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID).ok()?;
     (facts.stx_mask & StatxFlags::MNT_ID.bits() != 0).then_some(facts.stx_mnt_id)
 }
 
-/// Filesystem and source of a mount.
+/// Returns the filesystem type and source of a mount.
 fn mount_of(mounts: &str, id: u64) -> Option<(String, String)> {
     let id = id.to_string();
     let line = mounts.lines().find(|line| line.split(' ').next() == Some(&id))?;
@@ -111,7 +112,8 @@ fn mount_of(mounts: &str, id: u64) -> Option<(String, String)> {
     Some((after.next()?.to_owned(), after.next()?.to_owned()))
 }
 
-/// `block` is the device's folder in sysfs; a partition has its queue one level up.
+/// Reads the write cache mode. `block` is the device's sysfs directory; a disk partition's `queue` is in the
+/// parent directory.
 fn write_cache(block: &Path) -> WriteCache {
     let read = |name: &str| {
         let own = fs::read_to_string(block.join("queue").join(name));
@@ -128,7 +130,7 @@ fn write_cache(block: &Path) -> WriteCache {
 fn try_direct(folder: &Path) -> io::Result<Direct> {
     let path = folder.join(".probe");
     let tried = match probe(&path) {
-        // No reason not to start: what is there can be read, and deleted to make room.
+        // A full disk must not prevent startup: existing data can still be read, and deleted to free space.
         Err(error) if is_for_want_of_room(&error) => look_at_files(folder),
         tried => tried,
     };
@@ -139,12 +141,12 @@ fn try_direct(folder: &Path) -> io::Result<Direct> {
     }
 }
 
-/// No block, no inode, or no quota is left. Some filesystems need a block even to delete.
+/// Whether blocks, inodes or quota ran out. Some filesystems need a free block even to delete a file.
 fn is_for_want_of_room(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// What can be told without writing.
+/// Checks for `O_DIRECT` support without writing, by opening the existing files.
 fn look_at_files(folder: &Path) -> io::Result<Direct> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
@@ -158,11 +160,11 @@ fn look_at_files(folder: &Path) -> io::Result<Direct> {
     Ok(Direct::Untested)
 }
 
-/// The way every append goes: past the page cache, durable in one call, and read back.
+/// Tests what every append needs: a direct write that is durable in one call and can be read back.
 fn probe(path: &Path) -> io::Result<Direct> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(true);
-    // First without, so that a folder that cannot be written is told from one that cannot be direct.
+    // Open without `O_DIRECT` first, to distinguish an unwritable directory from missing direct I/O support.
     drop(options.open(path)?);
     let file = match options.custom_flags(libc::O_DIRECT).open(path) {
         Ok(file) => file,
@@ -174,13 +176,13 @@ fn probe(path: &Path) -> io::Result<Direct> {
     match write_and_read_back(&file) {
         Ok(()) => Ok(Direct::Yes),
         Err(error) if is_incapable(&error) => {
-            Ok(Direct::No(format!("writing whole blocks of {BLOCK_BYTES} bytes: {error}")))
+            Ok(Direct::No(format!("failed to write aligned blocks of {BLOCK_BYTES} bytes: {error}")))
         }
         Err(error) => Err(error),
     }
 }
 
-const NO_DIRECT: &str = "the filesystem does not know O_DIRECT";
+const NO_DIRECT: &str = "the filesystem does not support O_DIRECT";
 
 fn write_and_read_back(file: &File) -> io::Result<()> {
     let mut written = Buffer::heap(2 * BLOCK_BYTES);
@@ -190,7 +192,7 @@ fn write_and_read_back(file: &File) -> io::Result<()> {
     let mut read = Buffer::heap(2 * BLOCK_BYTES);
     file.read_exact_at(read.whole(), 0)?;
     if n != written.capacity() || read.whole() != written.whole() {
-        return Err(io::Error::other("what was written did not read back"));
+        return Err(io::Error::other("the probe file did not read back as written"));
     }
     Ok(())
 }
@@ -210,7 +212,7 @@ mod tests {
         assert_eq!(mount_of(mounts, 22), Some(("ext4".into(), "/dev/vda".into())));
         assert_eq!(mount_of(mounts, 40), Some(("tmpfs".into(), "data".into())));
         assert_eq!(mount_of(mounts, 2), None);
-        let here = mount_id(&std::env::temp_dir()).expect("this kernel tells");
+        let here = mount_id(&std::env::temp_dir()).expect("statx reports the mount id");
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap();
         assert!(mount_of(&mounts, here).is_some(), "no mount {here} in {mounts}");
     }

@@ -1,5 +1,4 @@
-//! What the machine found out about the computer it runs on: for the banner at the start, the metrics
-//! and every benchmark's result.
+//! What the runtime detected about its host. Used for the startup banner, metrics and benchmark results.
 
 use std::fmt;
 
@@ -10,20 +9,20 @@ use super::{Kind, Pin};
 use crate::limits::Memlock;
 use crate::probe::{Obstacle, RingFacts};
 
-/// Facts of one start. Its `Display` is the banner, a line per fact.
+/// What was detected and chosen at startup. `Display` prints the banner, one line per item.
 #[derive(Clone, Debug)]
 pub struct Found {
-    /// What was chosen: `Ring` or `Portable`.
+    /// The chosen implementation: `Ring` or `Portable`.
     pub kind: Kind,
-    /// Cores of the machine.
+    /// The number of cores.
     pub cores: usize,
-    /// Whether a core's thread stays on its CPU, and why (not).
+    /// Whether core threads are pinned to CPUs; `pinning` has the reason.
     pub pinned: bool,
     pub pinning: String,
     pub kernel: String,
     pub allowed: Allowed,
     pub memory: Memory,
-    /// How many files and connections may be open.
+    /// The limit on open file descriptors, for files and connections together.
     pub open_files: u64,
     pub memlock: Memlock,
     pub io_uring: Result<RingFacts, Obstacle>,
@@ -31,13 +30,13 @@ pub struct Found {
 }
 
 impl Found {
-    /// What an operator should change, most important first. Empty on a well-set-up machine.
+    /// Problems that an operator should fix, most important first. Empty on a well-configured host.
     pub fn complaints(&self) -> Vec<String> {
         let mut complaints = Vec::new();
         match (&self.io_uring, self.kind) {
-            (Err(obstacle), _) => complaints.push(format!("running without io_uring, slower: {obstacle}")),
+            (Err(obstacle), _) => complaints.push(format!("running without io_uring, which is slower: {obstacle}")),
             (Ok(_), Kind::Portable) => {
-                complaints.push("running without io_uring, slower, because the configuration says so".into());
+                complaints.push("running without io_uring, which is slower, because the portable reactor is configured".into());
             }
             (Ok(facts), _) => complaints.extend(self.ring_complaints(facts)),
         }
@@ -46,7 +45,7 @@ impl Found {
         }
         if self.cores > self.allowed.cores() {
             complaints.push(format!(
-                "{} cores on {} allowed CPUs: they take turns, and latency suffers",
+                "{} cores on {} allowed CPUs: the cores compete for CPU time, which increases latency",
                 self.cores,
                 self.allowed.cores()
             ));
@@ -58,10 +57,11 @@ impl Found {
         let mut complaints = Vec::new();
         if !facts.cooperative {
             complaints
-                .push("the kernel interrupts cores for each completion: Linux 5.19 spares them that".into());
+                .push("the kernel interrupts a core for each io_uring completion: Linux 5.19 or newer \
+                     avoids this".into());
         }
         if !facts.registered_memory {
-            complaints.push("memory for direct I/O cannot be registered: Linux 5.19 or newer can".into());
+            complaints.push("memory for direct I/O cannot be registered with io_uring: Linux 5.19 or newer is needed".into());
         }
         complaints
     }
@@ -104,8 +104,8 @@ impl fmt::Display for Found {
     }
 }
 
-/// Whether to pin, and the reason. `pressure` is the share of time (in percent) in which some task of
-/// the computer waited for a CPU during the last ten seconds; `online` all its CPUs.
+/// Decides whether to pin cores, and returns the reason. `pressure` is the percentage of the last ten seconds
+/// in which some task on the host waited for a CPU. `online` is the host's total number of CPUs.
 pub(super) fn pinning(
     pin: Pin,
     kind: Kind,
@@ -119,29 +119,29 @@ pub(super) fn pinning(
         Pin::Off => (false, "as configured".into()),
         Pin::Auto if kind == Kind::Portable => (false, UNPINNED_PORTABLE.into()),
         Pin::Auto if cores > allowed.cpus.len() => (false, "there are fewer CPUs than cores".into()),
-        Pin::Auto if allowed.quota.is_some() => (false, "the CPUs are a quota of shared ones".into()),
+        Pin::Auto if allowed.quota.is_some() => (false, "the CPUs are shared under a cgroup quota".into()),
         Pin::Auto if allowed.cpus.len() >= online => {
             (false, "no CPUs were set aside for this process (taskset, cpuset)".into())
         }
         Pin::Auto => match pressure {
             Some(percent) if percent < PRESSURE_PERCENT_MAX => {
-                (true, format!("{} CPUs are set aside and quiet", allowed.cpus.len()))
+                (true, format!("{} CPUs are set aside for this process and not contended", allowed.cpus.len()))
             }
-            Some(percent) => (false, format!("others use the CPUs (pressure {percent:.1} %)")),
-            None => (false, "the kernel does not tell whether others use the CPUs".into()),
+            Some(percent) => (false, format!("other processes use the CPUs (pressure {percent:.1} %)")),
+            None => (false, "the kernel does not report CPU pressure".into()),
         },
     }
 }
 
-/// The share of `/proc/pressure/cpu`'s first line.
+/// Parses `avg10` from the `some` line of `/proc/pressure/cpu`.
 pub(super) fn pressure(text: &str) -> Option<f64> {
     let some = text.lines().find(|line| line.starts_with("some "))?;
     some.split(' ').find_map(|field| field.strip_prefix("avg10="))?.parse().ok()
 }
 
-/// Its files are written by helper threads, which have to get to a CPU beside the cores.
+/// The portable runtime writes files on helper threads, which must share the CPUs with the cores.
 pub(super) const UNPINNED_PORTABLE: &str = "the portable reactor's helper threads need the CPUs, too";
-/// Above this, somebody waits for the CPUs often enough that a pinned thread would suffer.
+/// Above this CPU pressure, contention is high enough to slow down a pinned thread.
 const PRESSURE_PERCENT_MAX: f64 = 1.0;
 #[cfg(test)]
 mod tests {

@@ -1,4 +1,4 @@
-//! How much memory the computer has, and how much of it this process may use.
+//! The host's total memory and this process's cgroup memory limit.
 
 use std::fmt;
 use std::fs;
@@ -8,9 +8,9 @@ use super::cgroup::{self, smallest};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Memory {
-    /// Of the computer; 0 if it does not say.
+    /// The host's total memory; 0 if unknown.
     pub total_bytes: u64,
-    /// What the cgroup grants, if that is less.
+    /// The cgroup limit, if it is below the total.
     pub limit_bytes: Option<u64>,
 }
 
@@ -30,11 +30,11 @@ fn found(facts: &str, root: &Path, groups: &str) -> Memory {
         |group| bytes(&group.join("memory.max")),
         |group| bytes(&group.join("memory.limit_in_bytes")),
     );
-    // Version 1 has no word for "none", only a number beyond all memory.
+    // cgroup v1 represents "no limit" as a number larger than all memory.
     Memory { total_bytes, limit_bytes: limit.filter(|limit| *limit < total_bytes) }
 }
 
-/// None for `max`, which means no limit.
+/// Returns `None` for `max`, which means no limit.
 fn bytes(file: &Path) -> Option<u64> {
     fs::read_to_string(file).ok()?.trim().parse().ok()
 }

@@ -66,8 +66,8 @@ impl Connected {
             match self.stream.try_io(Interest::READABLE, || self.seat.receive(&self.stream, into)) {
                 Ok((n, drained)) => {
                     if drained && n > 0 {
-                        // Spares the next read a useless attempt: nothing is left, and epoll tells of
-                        // what comes from now on.
+                        // The socket is drained, so clear its readiness to spare the next read a useless
+                        // system call; epoll reports new data.
                         let nothing = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
                         let _ = self.stream.try_io(Interest::READABLE, nothing);
                     }

@@ -1,8 +1,9 @@
-//! Memory registered with the kernel, lent as [`Buffer`]s. Lives on one core; given back by any thread.
+//! Memory registered with the kernel and lent out as [`Buffer`]s. The arena belongs to one core, but any
+//! thread may return buffers.
 //!
-//! One range of addresses is reserved at the start and taken in chunks as it is needed, and chunks that
-//! nothing was lent from for a while go back to the kernel, so that an idle core holds one. Each chunk is
-//! one registered buffer of the ring.
+//! One address range is reserved at startup and used in chunks on demand. Chunks that stay unused for a while
+//! are released to the kernel, so an idle core holds only one. Each chunk is one registered buffer of the
+//! ring.
 
 use std::io;
 use std::ptr::{self, NonNull};
@@ -12,41 +13,41 @@ use crossbeam_queue::SegQueue;
 use storage::buffer::{Buffer, Release};
 use storage::disk::BLOCK_BYTES;
 
-/// Memory is registered in pieces of this size, which is also the largest one lent.
+/// Memory is registered in chunks of this size, which is also the largest buffer the arena lends.
 pub(super) const CHUNK_BYTES: usize = 2 << 20;
-/// As many as the kernel registers with one ring.
+/// The kernel's limit on registered buffers per ring.
 const CHUNKS_MAX: usize = 1 << 14;
 const CHUNK_BLOCKS: usize = CHUNK_BYTES / BLOCK_BYTES;
 
-/// The addresses themselves. Alive as long as any buffer lent from them.
+/// The mapped address range. It lives as long as any buffer lent from it.
 struct Region {
     start: NonNull<u8>,
     bytes: usize,
-    /// First block and count of what has come back, from whatever thread.
+    /// First block and block count of each buffer returned, by any thread.
     returned: SegQueue<(usize, usize)>,
 }
 
-// SAFETY: `start` is only an address; who may use which part of the memory is settled by lending each
-// block once until it is returned through the queue, which is itself Sync.
+// SAFETY: `start` is only an address. Access is exclusive, because a block is not lent again until it has
+// been returned through the queue, which is itself `Sync`.
 unsafe impl Send for Region {}
 // SAFETY: as above.
 unsafe impl Sync for Region {}
 
 impl Region {
     fn reserve(bytes: usize) -> io::Result<Self> {
-        // A chunk more than needed, to begin at a border that a huge page can start on.
+        // Map one extra chunk, so that the region can start on a huge page boundary.
         let mapped = bytes + CHUNK_BYTES;
         let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE;
-        // SAFETY: a new anonymous mapping touches nothing that exists.
+        // SAFETY: a new anonymous mapping does not affect existing memory.
         let address =
             unsafe { libc::mmap(ptr::null_mut(), mapped, libc::PROT_READ | libc::PROT_WRITE, flags, -1, 0) };
         if address == libc::MAP_FAILED {
             return Err(io::Error::last_os_error());
         }
         let before = address.align_offset(CHUNK_BYTES);
-        // SAFETY: both ends cut off belong to the mapping just made and nothing uses them; what stays is
-        // `bytes` long, since less than a chunk was cut in front. The advice changes no content; where
-        // huge pages are switched off it fails, which costs nothing.
+        // SAFETY: both unmapped ends belong to the new mapping and are unused. The remainder is `bytes` long,
+        // since less than one chunk is trimmed at the front. The advice does not change the contents, and
+        // fails harmlessly if huge pages are disabled.
         let start = unsafe {
             let start = address.byte_add(before);
             if before > 0 {
@@ -56,17 +57,17 @@ impl Region {
             libc::madvise(start, bytes, libc::MADV_HUGEPAGE);
             start
         };
-        let start = NonNull::new(start.cast()).expect("mmap never gives the null page");
+        let start = NonNull::new(start.cast()).expect("mmap never returns the null page");
         Ok(Self { start, bytes, returned: SegQueue::new() })
     }
 
     fn address(&self, block: usize) -> NonNull<u8> {
-        assert!(block * BLOCK_BYTES < self.bytes, "outside the region");
+        assert!(block * BLOCK_BYTES < self.bytes, "the block is outside the region");
         // SAFETY: inside the mapping, as just checked.
         unsafe { self.start.add(block * BLOCK_BYTES) }
     }
 
-    /// How far into the region an address is, if it is in it.
+    /// Returns the offset of an address within the region, or `None` if it is outside.
     fn offset(&self, address: *const u8) -> Option<usize> {
         (address as usize).checked_sub(self.start.as_ptr() as usize).filter(|offset| *offset < self.bytes)
     }
@@ -74,20 +75,20 @@ impl Region {
 
 impl Release for Region {
     fn release(&self, start: NonNull<u8>, capacity: usize) {
-        let offset = self.offset(start.as_ptr()).expect("lent from here");
+        let offset = self.offset(start.as_ptr()).expect("the buffer was lent from this region");
         self.returned.push((offset / BLOCK_BYTES, capacity / BLOCK_BYTES));
     }
 }
 
 impl Drop for Region {
     fn drop(&mut self) {
-        // SAFETY: the last owner is gone, so no buffer points here. The kernel holds its own reference
-        // to pages of an operation in flight, and the driver outwaits those.
+        // SAFETY: the last owner is gone, so no buffer points into the region. The kernel holds its own
+        // reference to the pages of an operation in flight, and the driver waits for those operations.
         unsafe { libc::munmap(self.start.as_ptr().cast(), self.bytes) };
     }
 }
 
-/// A chunk about to be used for the first time: to be registered at this index of the ring.
+/// A chunk that is about to be used and must be registered with the ring at `index`.
 pub(super) struct Fresh {
     pub(super) index: usize,
     pub(super) memory: libc::iovec,
@@ -102,20 +103,20 @@ pub(super) struct Arena {
 struct Chunk {
     free: FreeBlocks,
     memory: Memory,
-    /// Looks in a row at which nothing of it was lent, nor had been in between.
+    /// The number of consecutive `reclaim` calls for which the chunk has been entirely unused.
     quiet_looks: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Memory {
-    /// Given back; nothing can be lent.
+    /// Released to the kernel; nothing can be lent from the chunk.
     Away,
     Held {
         registered: bool,
     },
 }
 
-/// After so many quiet looks a chunk goes back.
+/// A chunk is released after being unused for this many `reclaim` calls.
 const QUIET_LOOKS: u32 = 10;
 
 impl Arena {
@@ -129,8 +130,8 @@ impl Arena {
         self.chunks_max
     }
 
-    /// Memory for at least `bytes`; heap memory if this is too much or all is lent. `register` is asked
-    /// once for each chunk and says whether the kernel took it.
+    /// Returns a buffer of at least `bytes`, from the heap if the size exceeds a chunk or the arena is
+    /// exhausted. `register` is called once for each new chunk and returns whether the kernel accepted it.
     pub(super) fn buffer(&mut self, bytes: usize, register: impl FnOnce(Fresh) -> bool) -> Buffer {
         if bytes > CHUNK_BYTES {
             return Buffer::heap(bytes);
@@ -140,12 +141,12 @@ impl Arena {
         let found = self.find(blocks).or_else(|| self.grow(register).then(|| self.find(blocks)).flatten());
         let Some(block) = found else { return Buffer::heap(bytes) };
         let start = self.region.address(block);
-        // SAFETY: the blocks are aligned, initialised (fresh mappings read as zeros) and were just marked
-        // as lent; they are lent again only after the region's `release` has been called for them.
+        // SAFETY: the blocks are aligned, initialized (fresh mappings read as zeros) and were just marked as
+        // lent; they are lent again only after the region's `release` has been called for them.
         unsafe { Buffer::pooled(start, blocks * BLOCK_BYTES, self.region.clone()) }
     }
 
-    /// The registered buffer that holds this memory, if any does.
+    /// Returns the index of the registered buffer that contains `memory`, if any.
     pub(super) fn registered(&self, memory: &[u8]) -> Option<u16> {
         let first = self.region.offset(memory.as_ptr())? / CHUNK_BYTES;
         let last = self.region.offset(memory.last()?)? / CHUNK_BYTES;
@@ -159,8 +160,8 @@ impl Arena {
         }
     }
 
-    /// Looks for a chunk that nobody needs any more, once a second or so, and gives it back, unless it is the first.
-    /// `unregister` is asked if the kernel has it registered, and says whether it let go.
+    /// Releases one long-unused chunk, but never the first. Called about once a second. If the chunk is
+    /// registered, `unregister` is called and returns whether it succeeded.
     pub(super) fn look(&mut self, unregister: impl FnOnce(usize) -> bool) {
         self.take_back();
         for chunk in &mut self.chunks {
@@ -175,8 +176,8 @@ impl Arena {
         }
         chunk.memory = Memory::Away;
         let start = self.region.address(index * CHUNK_BLOCKS);
-        // SAFETY: nothing of the chunk is lent, and nothing will be before it is held again; it then reads as zeros. If it
-        // fails, the memory just stays.
+        // SAFETY: no block of the chunk is lent, and none will be until the chunk is held again; it then
+        // reads as zeros. If the call fails, the memory just stays resident.
         unsafe { libc::madvise(start.as_ptr().cast(), CHUNK_BYTES, libc::MADV_DONTNEED) };
     }
 
@@ -210,11 +211,11 @@ impl Arena {
     }
 }
 
-/// The free blocks of one chunk, one bit each. The first run that is long enough is lent, wherever it
-/// starts: buffers of any size lie back to back, and few chunks are resident.
+/// A bitmap of one chunk's free blocks. Allocation is first fit without alignment, so buffers of any size are
+/// packed tightly and few chunks are resident.
 struct FreeBlocks {
     bits: [u64; CHUNK_BLOCKS / WORD_BITS],
-    /// No free run is longer. It lets a search skip full and fragmented chunks.
+    /// Upper bound on the length of a free run. It lets a search skip full and fragmented chunks.
     run_max: usize,
 }
 
@@ -248,12 +249,13 @@ impl FreeBlocks {
     }
 
     fn give(&mut self, first: usize, blocks: usize) {
-        assert!(self.next(first, true) >= first + blocks, "only lent blocks come back");
+        assert!(self.next(first, true) >= first + blocks, "a returned block was not lent");
         self.flip(first, blocks);
         self.run_max = CHUNK_BLOCKS;
     }
 
-    /// The first block from `from` on that is free, or that is lent; the chunk's end if there is none.
+    /// Returns the first block at or after `from` that is free (or lent, if `is_free` is false), or the
+    /// chunk's end if there is none.
     fn next(&self, mut from: usize, is_free: bool) -> usize {
         while let Some(word) = self.bits.get(from / WORD_BITS) {
             let matches = (if is_free { *word } else { !*word }) >> (from % WORD_BITS);
@@ -332,8 +334,8 @@ mod tests {
         assert_eq!(fresh, [0, 1]);
         let known: Vec<Option<u16>> =
             lent.iter_mut().map(|buffer| arena.registered(buffer.whole())).collect();
-        assert_eq!(known, [Some(0), None, None], "the second was refused, the third is heap memory");
-        let large = arena.buffer(CHUNK_BYTES + 1, |_| unreachable!("there is no room to grow"));
+        assert_eq!(known, [Some(0), None, None], "the second failed to register, the third is heap memory");
+        let large = arena.buffer(CHUNK_BYTES + 1, |_| unreachable!("an oversized buffer must not grow the arena"));
         assert_eq!(large.capacity(), CHUNK_BYTES + BLOCK_BYTES);
     }
 
@@ -355,10 +357,10 @@ mod tests {
                 true
             });
         }
-        assert_eq!(gone, [1], "the first stays, the third is lent");
+        assert_eq!(gone, [1], "the first chunk is kept, the third is in use");
         drop(third);
         for _ in 0..QUIET_LOOKS - 1 {
-            arena.look(|_| unreachable!("not quiet for long enough"));
+            arena.look(|_| unreachable!("no chunk has been idle for long enough"));
         }
         let mut fresh = Vec::new();
         let both: Vec<Buffer> = (0..3)
@@ -371,8 +373,8 @@ mod tests {
             .collect();
         assert_eq!(fresh, [1]);
         let mut of_second = both.into_iter().nth(1).unwrap();
-        assert_eq!(arena.registered(of_second.whole()), Some(2), "what is held comes before what is away");
-        arena.look(|_| unreachable!("all was lent since the last look"));
+        assert_eq!(arena.registered(of_second.whole()), Some(2), "held chunks are used before released ones");
+        arena.look(|_| unreachable!("all chunks were used since the last check"));
     }
 
     #[test]
@@ -398,7 +400,7 @@ mod tests {
         let mut first = arena.buffer(CHUNK_BYTES, |_| true);
         let address = first.whole().as_ptr() as usize;
         thread::spawn(move || drop(first)).join().unwrap();
-        let mut second = arena.buffer(CHUNK_BYTES, |_| unreachable!("one chunk is there"));
+        let mut second = arena.buffer(CHUNK_BYTES, |_| unreachable!("the existing chunk must be reused"));
         assert_eq!(second.whole().as_ptr() as usize, address);
         drop(arena);
         second.whole().fill(1);

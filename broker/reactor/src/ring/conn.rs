@@ -1,6 +1,7 @@
-//! Sockets. What a quiet client sends comes by the core's ring. Where room has been made for more, the ring tells of readiness,
-//! and a plain non-blocking call fills that room; answers are sent by such calls, too. Nothing the kernel writes to later is ever
-//! handed out, so reads and writes can be dropped at any time.
+//! Sockets on io_uring. Data from a low-traffic client is received through the core's ring. If the caller
+//! supplies buffer space, the ring only reports readiness and a non-blocking system call fills the buffer;
+//! responses are sent with such calls too. The kernel never accesses a caller's memory asynchronously, so
+//! read and write futures can be dropped at any time.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -22,7 +23,7 @@ use crate::seat::Seat;
 use crate::socket;
 use crate::sys::{self, Cursor, LowWater};
 
-/// Waits until a descriptor is readable (or at its end, or broken: the next call tells).
+/// Waits until a descriptor is readable, at end of stream or failed; the next system call shows which.
 async fn readable(driver: &Rc<Driver>, fd: RawFd) -> io::Result<()> {
     ready(driver, fd, libc::POLLIN).await
 }
@@ -87,11 +88,12 @@ pub(super) struct Connected {
     seat: Rc<Seat>,
     driver: Rc<Driver>,
     stream: Rc<TcpStream>,
-    /// A read by the ring. It outlives whom it was begun for: what it takes from the socket comes only once.
+    /// The ring receive in flight. It outlives the future that started it, since the data it takes from the
+    /// socket would otherwise be lost.
     receiving: RefCell<Option<Pending>>,
-    /// The last read took all there was: wait before trying again.
+    /// The last read drained the socket, so wait before reading again.
     drained: Cell<bool>,
-    /// The last read brought more than a buffer of the ring's holds.
+    /// The last read returned more than fits in one of the ring's provided buffers.
     says_much: Cell<bool>,
     released: Cell<bool>,
 }
@@ -134,7 +136,7 @@ impl Connected {
                     return Ok(came + n);
                 }
                 Err(error) if socket::is_try_again(&error) => self.drained.set(true),
-                // It comes again, or else the connection's end does.
+                // Return the data first; the next read gets the error again, or end of stream.
                 Err(_) if came > 0 => {}
                 Err(error) => return Err(error),
             }
@@ -149,12 +151,13 @@ impl Connected {
             return;
         }
         let Ok(_mark) = LowWater::set(&self.stream, bytes) else { return };
-        // Whatever is wrong with the socket, the next read tells.
+        // The next read reports any socket error.
         let _ = readable(&self.driver, self.stream.as_raw_fd()).await;
         self.drained.set(false);
     }
 
-    /// Waits for what comes next, and takes it by the ring; None if that cannot be.
+    /// Receives the next data through the ring. Returns `None` if provided buffers are unsupported or
+    /// exhausted.
     async fn receive(&self) -> io::Result<Option<Received>> {
         if self.receiving.borrow().is_none() {
             self.receiving.replace(self.driver.receive(&self.stream));
@@ -226,7 +229,7 @@ impl Conn for Connected {
 
     fn release(&self) -> io::Result<Socket> {
         if self.receiving.borrow().is_some() {
-            return Err(io::Error::other("a read that was given up may still take something"));
+            return Err(io::Error::other("cannot release the connection: a canceled read is still in flight"));
         }
         let socket = socket::again(&*self.stream)?;
         self.released.set(true);

@@ -1,12 +1,12 @@
-//! One core's own io_uring: readiness of sockets, direct reads and writes. Lives on one core.
+//! A core's io_uring, for socket readiness and direct reads and writes. Used by that core only.
 //!
-//! Operations are queued by tasks and handed to the kernel by the pump, which also reaps and waits: the
-//! ring is the one place where a core sleeps.
+//! Tasks queue operations. The pump submits them to the kernel, reaps completions and waits: the ring is the
+//! only place where a core sleeps.
 //!
-//! Why this is sound: memory that the kernel may touch belongs to a [`Transfer`], and a transfer stays
-//! in the slab from before its entry is queued until its last completion has been reaped, whatever
-//! becomes of the future that waits for it. The driver does not go away before that either: a transfer
-//! holds its file, and a file holds the driver.
+//! Soundness: memory that the kernel may access belongs to a [`Transfer`]. A transfer stays in the slab from
+//! before its entry is queued until its last completion has been reaped, even if the future waiting for it is
+//! dropped. The driver lives at least as long, because a transfer holds its file and the file holds the
+//! driver.
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::VecDeque;
@@ -38,19 +38,19 @@ pub(super) struct Driver {
     ring: RefCell<IoUring>,
     state: RefCell<State>,
     arena: RefCell<Arena>,
-    /// None where the kernel has no use for one.
+    /// `None` if the kernel does not support provided buffer rings.
     inbox: Option<RefCell<Inbox>>,
     slots: Slots,
-    /// What other threads wake this core with.
+    /// The eventfd that other threads wake this core with.
     bell: OwnedFd,
-    /// The ring watches the bell.
+    /// Whether the ring is polling the wakeup eventfd.
     hears: Cell<bool>,
 }
 
 #[derive(Default)]
 struct State {
     ops: Slab<Op>,
-    /// Entries that found the submission queue full.
+    /// Entries that did not fit in the submission queue.
     overflow: VecDeque<Entry>,
     lanes: Lanes,
 }
@@ -58,19 +58,20 @@ struct State {
 struct Op {
     body: Body,
     waker: Option<Waker>,
-    /// Nobody waits any more.
+    /// The future waiting for this operation has been dropped.
     dropped: bool,
 }
 
 enum Body {
     Poll,
-    /// Keeps the socket open: another one with its number would lose what it receives.
+    /// Keeps the socket open; otherwise a new socket with the same descriptor could lose data to this
+    /// operation.
     Receive(#[expect(dead_code, reason = "held")] Rc<TcpStream>),
     Transfer(Transfer),
     Finished(i32, Outcome),
 }
 
-/// What an operation leaves behind, beside what the kernel said.
+/// What a completed operation returns besides the kernel's result code.
 pub(super) enum Outcome {
     Nothing,
     Received(Received),
@@ -78,7 +79,7 @@ pub(super) enum Outcome {
 }
 
 impl Driver {
-    /// Must be called on the thread of its core.
+    /// Must be called on the core's own thread.
     pub(super) fn new(bell: OwnedFd, registered_bytes: usize) -> io::Result<Rc<Self>> {
         let ring = build()?;
         let submitter = ring.submitter();
@@ -86,7 +87,8 @@ impl Driver {
         let slots = Slots::new(&submitter);
         let arena = Arena::new(registered_bytes)?;
         let chunks = u32::try_from(arena.chunks_max()).expect("bounded by CHUNKS_MAX");
-        // Where this is refused (old kernel), so is each chunk, and memory goes unregistered.
+        // If an old kernel rejects this, registering each chunk fails too and the memory is used
+        // unregistered.
         let _ = submitter.register_buffers_sparse(chunks);
         let inbox = Inbox::new(&submitter).ok().map(RefCell::new);
         Ok(Rc::new(Self {
@@ -107,16 +109,16 @@ impl Driver {
     fn register(&self, fresh: &Fresh) -> bool {
         let index = u32::try_from(fresh.index).expect("bounded by CHUNKS_MAX");
         let ring = self.ring.borrow();
-        // SAFETY: the chunk stays mapped as long as any buffer of it is in use, and only such buffers are
-        // named in entries; the ring itself only pins the pages.
+        // SAFETY: the chunk stays mapped while any of its buffers is in use, and entries refer only to such
+        // buffers; the ring itself only pins the pages.
         let result = unsafe { ring.submitter().register_buffers_update(index, &[fresh.memory], None) };
         if let Err(error) = &result {
-            tracing::debug!(%error, "memory for direct I/O stays unregistered");
+            tracing::debug!(%error, "failed to register memory for direct I/O; using it unregistered");
         }
         result.is_ok()
     }
 
-    /// Gives back memory that nobody needs any more; to be called now and then.
+    /// Releases unused registered memory. Must be called periodically.
     pub(super) fn look_for_spare_memory(&self) {
         self.arena.borrow_mut().look(|index| self.unregister(index));
     }
@@ -124,21 +126,21 @@ impl Driver {
     fn unregister(&self, index: usize) -> bool {
         let index = u32::try_from(index).expect("bounded by CHUNKS_MAX");
         let nothing = libc::iovec { iov_base: std::ptr::null_mut(), iov_len: 0 };
-        // SAFETY: no buffer of the chunk is lent, so no entry names it.
+        // SAFETY: no buffer of the chunk is lent, so no entry refers to it.
         unsafe { self.ring.borrow().submitter().register_buffers_update(index, &[nothing], None) }.is_ok()
     }
 
-    /// The registered buffer that holds this memory, if any does.
+    /// Returns the index of the registered buffer that contains `memory`, if any.
     pub(super) fn registered(&self, memory: &[u8]) -> Option<u16> {
         self.arena.borrow().registered(memory)
     }
 
-    /// A place for a file in the ring's table, if there is one.
+    /// Registers a file with the ring. Returns its slot, or `None` if none is available.
     pub(super) fn enter(&self, file: &File) -> Option<u32> {
         self.slots.enter(&self.ring.borrow().submitter(), file.as_raw_fd())
     }
 
-    /// Takes a file that nothing uses any more.
+    /// Queues a file that is no longer used for unregistering and closing.
     pub(super) fn leave(&self, slot: Option<u32>, file: Arc<File>) {
         self.slots.leave(slot, file);
     }
@@ -150,7 +152,8 @@ impl Driver {
         Pending { driver: self.clone(), key, cancel: true }
     }
 
-    /// Waits until something comes from a peer, and takes it; None where the kernel cannot do that.
+    /// Receives the next data from a socket into a provided buffer. Returns `None` if the kernel does not
+    /// support that.
     pub(super) fn receive(self: &Rc<Self>, socket: &Rc<TcpStream>) -> Option<Pending> {
         self.inbox.as_ref()?;
         let key = self.insert(Body::Receive(socket.clone()));
@@ -158,7 +161,8 @@ impl Driver {
         Some(Pending { driver: self.clone(), key, cancel: true })
     }
 
-    /// Starts a transfer, or queues it behind others of its lane. It goes on if the future is dropped.
+    /// Starts a transfer, or queues it behind others in its lane. The transfer continues if the future is
+    /// dropped.
     pub(super) fn transfer(self: &Rc<Self>, transfer: Transfer) -> Pending {
         let (lane, bytes) = (transfer.lane(), transfer.bytes());
         let key = self.insert(Body::Transfer(transfer));
@@ -167,7 +171,7 @@ impl Driver {
         Pending { driver: self.clone(), key, cancel: false }
     }
 
-    /// Starts those whose turn it is.
+    /// Starts queued transfers while the lane's limits allow.
     fn start_waiting(&self, lane: Lane) {
         loop {
             let next = self.state.borrow_mut().lanes.begin(lane);
@@ -176,7 +180,7 @@ impl Driver {
         }
     }
 
-    /// Transfers under way, and waiting for their turn.
+    /// Returns the number of transfers in flight and queued.
     pub(super) fn load(&self) -> (usize, usize) {
         self.state.borrow().lanes.load()
     }
@@ -188,7 +192,7 @@ impl Driver {
     fn start(&self, key: usize) {
         let mut state = self.state.borrow_mut();
         let Body::Transfer(transfer) = &mut state.ops[key].body else {
-            unreachable!("only transfers wait in a lane")
+            unreachable!("only transfers are queued in a lane")
         };
         let entry = transfer.entry(|memory| self.registered(memory)).user_data(key as u64);
         drop(state);
@@ -201,26 +205,26 @@ impl Driver {
         }
     }
 
-    /// False if the submission queue is full.
+    /// Returns false if the submission queue is full.
     fn push(&self, entry: &Entry) -> bool {
         let mut ring = self.ring.borrow_mut();
-        // SAFETY: what the entry points to is owned by a transfer in the slab until the completion has
-        // been reaped (see the top of this file); entries of other kinds point to nothing.
+        // SAFETY: the memory that the entry points to is owned by a transfer in the slab until the completion
+        // has been reaped (see the top of this file); other kinds of entries point to nothing.
         unsafe { ring.submission().push(entry) }.is_ok()
     }
 
-    /// Files to close where closing may block.
+    /// Returns the files to close. Closing may block, so it belongs on a helper thread.
     pub(super) fn take_left(&self) -> Vec<Arc<File>> {
         self.slots.take_left()
     }
 
-    /// Hands what is queued to the kernel.
+    /// Submits queued entries to the kernel without waiting.
     pub(super) fn turn(&self) -> io::Result<()> {
         self.prepare();
         self.submit()
     }
 
-    /// Reaps what is done, without a system call.
+    /// Reaps completions, without a system call.
     pub(super) fn reap(&self) {
         loop {
             let next = self.ring.borrow_mut().completion().next();
@@ -229,19 +233,20 @@ impl Driver {
                 NOBODY => {}
                 BELL => self.hears.set(cqueue::more(completion.flags())),
                 key => {
-                    let key = usize::try_from(key).expect("a slab key");
+                    let key = usize::try_from(key).expect("user_data is a slab key");
                     self.complete(key, &completion);
                 }
             }
         }
     }
 
-    /// Hands what is queued to the kernel, and waits on the thread itself until something is to be reaped
-    /// (the bell counts) or the time is over. One thing is enough: to wait up to 200 µs for more of them took between 0 and a
-    /// tenth off the CPU time of 10,000 small records a second.
+    /// Submits queued entries and blocks the thread until there is a completion (a wakeup is one) or the
+    /// timeout expires. One completion is enough: waiting up to 200 µs for more saved only 0 to 10% of CPU
+    /// time at 10,000 small records per second.
     pub(super) fn wait(&self, timeout: Option<Duration>) -> io::Result<()> {
         self.prepare();
-        // A full queue may have left no room for the watch on the bell: without it nobody could end the wait.
+        // The poll on the wakeup eventfd may not have fit in a full queue. Without it, no other thread could
+        // interrupt the wait.
         if !self.hears.get() || !self.state.borrow().overflow.is_empty() {
             return self.submit();
         }
@@ -257,7 +262,7 @@ impl Driver {
         }
     }
 
-    /// Whether the bell is watched from now on, without being asked for again.
+    /// Whether the poll on the wakeup eventfd is still armed.
     pub(super) fn hears(&self) -> bool {
         self.hears.get()
     }
@@ -267,7 +272,8 @@ impl Driver {
         self.hear();
     }
 
-    /// Watches the bell. Nobody reads its counter: every ring is an event of its own.
+    /// Arms a multishot poll on the wakeup eventfd. Its counter is never read, since every write causes a new
+    /// event.
     fn hear(&self) {
         if !self.hears.get() {
             let fd = io_uring::types::Fd(self.bell.as_raw_fd());
@@ -297,7 +303,7 @@ impl Driver {
         }
     }
 
-    /// Moves entries that had found no room; true if there were any.
+    /// Moves overflow entries to the submission queue. Returns true if any were moved.
     fn refill(&self) -> bool {
         let mut moved = false;
         loop {
@@ -324,12 +330,12 @@ impl Driver {
                 Progress::Done => 0,
                 Progress::Failed(errno) => -errno,
             },
-            Body::Finished(..) => unreachable!("completed twice"),
+            Body::Finished(..) => unreachable!("an operation completed twice"),
         };
         let outcome = match std::mem::replace(&mut op.body, Body::Finished(result, Outcome::Nothing)) {
             Body::Transfer(transfer) => Outcome::Transfer(transfer),
             Body::Receive(_) => {
-                let inbox = self.inbox.as_ref().expect("or nothing is received");
+                let inbox = self.inbox.as_ref().expect("a receive is only submitted if there is an inbox");
                 Outcome::Received(inbox.borrow_mut().take(result, completion.flags()))
             }
             Body::Poll | Body::Finished(..) => Outcome::Nothing,
@@ -347,7 +353,7 @@ impl Driver {
         }
     }
 
-    /// Waits, on the thread itself, until no transfer is under way.
+    /// Blocks the thread until no transfer is in flight or queued.
     pub(super) fn outwait_transfers(&self) -> io::Result<()> {
         while self.load() != (0, 0) {
             self.refill();
@@ -367,8 +373,8 @@ trait Finish {
 }
 
 impl Finish for RefMut<'_, State> {
-    /// Gives a result to whoever waits. Ends the borrow first: a waker, or memory given back, runs code
-    /// that comes here again.
+    /// Stores the result and wakes the waiting task. Releases the borrow first, because waking or freeing
+    /// memory runs code that re-enters the driver.
     fn finish(mut self, key: usize, result: i32, outcome: Outcome) {
         if self.ops[key].dropped {
             let op = self.ops.remove(key);
@@ -394,11 +400,11 @@ impl Drop for Driver {
     }
 }
 
-/// The result of an operation: what the kernel said, and what it leaves.
+/// A future for an operation's result code and [`Outcome`].
 pub(super) struct Pending {
     driver: Rc<Driver>,
     key: usize,
-    /// Whether the operation ends with the future.
+    /// Whether dropping the future cancels the operation.
     cancel: bool,
 }
 
@@ -415,7 +421,7 @@ impl Future for Pending {
             return Poll::Pending;
         }
         let Body::Finished(result, outcome) = state.ops.remove(self.key).body else {
-            unreachable!("just looked at")
+            unreachable!("the operation is finished, as just checked")
         };
         drop(state);
         self.key = usize::MAX;
@@ -446,9 +452,9 @@ impl Drop for Pending {
     }
 }
 
-/// Completions that nobody waits for. No slab grows this far.
+/// The `user_data` of completions that are ignored. Slab keys never get this large.
 const NOBODY: u64 = u64::MAX;
-/// Events of the bell.
+/// The `user_data` of the poll on the wakeup eventfd.
 const BELL: u64 = u64::MAX - 1;
 
 #[cfg(test)]
@@ -464,7 +470,7 @@ mod tests {
     fn the_bell_is_heard_behind_a_full_queue() {
         let bell = Eventfd::new().unwrap();
         let Ok(driver) = Driver::new(bell.try_clone().unwrap(), 0) else {
-            return println!("no io_uring here");
+            return println!("skipped: io_uring is not available");
         };
         let silent = Eventfd::new().unwrap().try_clone().unwrap();
         let waits = (0..SUBMISSIONS).map(|_| driver.ready(silent.as_raw_fd(), libc::POLLIN as u32));
@@ -474,7 +480,7 @@ mod tests {
         for _ in 0..2 {
             driver.wait(Some(Duration::from_secs(5))).unwrap();
         }
-        assert!(began.elapsed() < Duration::from_secs(4), "it slept through {:?}", began.elapsed());
+        assert!(began.elapsed() < Duration::from_secs(4), "missed the wakeup and slept for {:?}", began.elapsed());
         drop(waits);
     }
 }

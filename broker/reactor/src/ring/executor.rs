@@ -1,7 +1,8 @@
-//! glommio's executor, without the memory that it would keep locked.
+//! Creates glommio's executor and releases the memory that it would keep locked.
 //!
-//! It registers buffers with each of its rings, which nothing here uses. They count against the limit of the user, from
-//! Linux 6.14 on beside the rings themselves: with them a core would need four times as much.
+//! glommio registers buffers with each of its rings, and we never use them. They count against the user's
+//! memlock limit, from Linux 6.14 on in addition to the rings themselves, and would quadruple what a core
+//! needs.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,7 +13,8 @@ use std::time::Duration;
 
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement};
 
-/// `cpu`: the one to stay on. No other ring may be set up in this process meanwhile: it would lose its buffers, too.
+/// Creates an executor, pinned to `cpu` if given. No other ring may be set up in this process concurrently,
+/// or its buffers would be unregistered too.
 pub(super) fn make(cpu: Option<usize>) -> io::Result<LocalExecutor> {
     try_threads()?;
     let before = rings();
@@ -21,15 +23,15 @@ pub(super) fn make(cpu: Option<usize>) -> io::Result<LocalExecutor> {
         .io_memory(MEMORY_BYTES)
         .ring_depth(RING_DEPTH)
         .preempt_timer(PREEMPT)
-        // Otherwise its helper thread would share this core's CPU.
+        // Otherwise glommio's helper thread would share this core's CPU.
         .blocking_thread_pool_placement(PoolPlacement::Unbound(1));
     let executor = builder.make().map_err(|error| io::Error::other(error.to_string()))?;
     rings().difference(&before).for_each(|ring| unregister_buffers(*ring));
     Ok(executor)
 }
 
-/// glommio ends the process where it cannot start the thread that it wants. Two at once, since a thread that has just ended
-/// may still be counted.
+/// Checks that threads can be spawned, because glommio exits the process if it cannot spawn its own. Spawns
+/// two at once, since a thread that has just exited may still count against the limit.
 fn try_threads() -> io::Result<()> {
     let trials = [(); 2].map(|()| thread::Builder::new().spawn(thread::park));
     let mut refused = None;
@@ -45,7 +47,7 @@ fn try_threads() -> io::Result<()> {
     refused.map_or(Ok(()), Err)
 }
 
-/// Descriptors of this process that are rings. None where there is no /proc: the memory then stays locked.
+/// Returns this process's io_uring descriptors. Without `/proc` the set is empty and the memory stays locked.
 fn rings() -> BTreeSet<RawFd> {
     let Ok(all) = fs::read_dir("/proc/self/fd") else { return BTreeSet::new() };
     let is_ring = |entry: &fs::DirEntry| {
@@ -57,13 +59,14 @@ fn rings() -> BTreeSet<RawFd> {
 fn unregister_buffers(ring: RawFd) {
     const UNREGISTER_BUFFERS: libc::c_uint = 1;
     let nothing = std::ptr::null::<libc::c_void>();
-    // SAFETY: the call takes no memory of ours. No entry names these buffers: only glommio's own files would use them.
+    // SAFETY: the call accesses none of our memory. No entry refers to these buffers; only glommio's own
+    // files would use them.
     unsafe { libc::syscall(libc::SYS_io_uring_register, ring, UNREGISTER_BUFFERS, nothing, 0) };
 }
 
-/// Of glommio's own buffers; it takes no less.
+/// Size of glommio's own buffers; the minimum that it accepts.
 const MEMORY_BYTES: usize = 64 << 10;
-/// As many as fit into the least memory that a ring can have.
+/// The number of entries that fit in the smallest possible ring allocation.
 const RING_DEPTH: usize = 64;
-/// glommio's preempt timer, in effect off: see `pump`.
+/// Effectively disables glommio's preempt timer; see `pump`.
 const PREEMPT: Duration = Duration::from_secs(3600);

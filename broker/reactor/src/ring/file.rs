@@ -1,5 +1,4 @@
-//! A directory and its direct files on the core's ring. What is not a direct read or write goes to the
-//! helper threads.
+//! `Disk` and `File` on the core's ring. Operations other than direct I/O run on the helper threads.
 
 use std::cell::OnceCell;
 use std::fs;
@@ -84,15 +83,15 @@ impl Disk for RingDisk {
     }
 }
 
-/// An open file and its place in the ring's table. Stays open while a transfer is under way.
+/// An open file and its slot in the ring's file table. It stays open while a transfer is in flight.
 pub(super) struct Open {
-    /// None only while it is dropped.
+    /// `None` only during `drop`.
     file: Option<Arc<fs::File>>,
     slot: Option<u32>,
     driver: Rc<Driver>,
-    /// The same file by way of the page cache, once somebody needs that.
+    /// A second descriptor for the file, without `O_DIRECT`, opened on first use.
     cached: OnceCell<Arc<fs::File>>,
-    /// The other descriptor, too, which it may need at any time.
+    /// Counts both descriptors as open, since the second may be needed at any time.
     _counted: [Arc<()>; 2],
 }
 
@@ -105,11 +104,11 @@ impl Open {
         self.file().as_raw_fd()
     }
 
-    /// For writes that have to outlive this process, and no more: they cost a tenth of what a write to the device does. Where no
-    /// descriptor is to be had, the device gets them.
+    /// Returns a page-cache descriptor, for writes that only have to survive a process crash; they cost a
+    /// tenth of a direct write. Falls back to the direct descriptor if no second one can be opened.
     pub(super) fn cached(&self) -> &Arc<fs::File> {
         self.cached.get().unwrap_or_else(|| {
-            // Under whatever name it goes by now.
+            // Reopen through `/proc`, since the file may have been renamed.
             let same = format!("/proc/self/fd/{}", self.fd());
             match fs::OpenOptions::new().write(true).open(same) {
                 Ok(file) => self.cached.get_or_init(|| Arc::new(file)),
@@ -123,7 +122,7 @@ impl Open {
     }
 
     fn file(&self) -> &Arc<fs::File> {
-        self.file.as_ref().expect("taken only when dropped")
+        self.file.as_ref().expect("the file is only taken in drop")
     }
 }
 
@@ -148,7 +147,7 @@ impl RingFile {
         ended(self.open.driver.transfer(transfer)).await
     }
 
-    /// Begins at once: it may be long before anybody asks how it ended.
+    /// Submits the write immediately, since the returned future may not be polled for a long time.
     fn write_cached(&self, position: u64, data: Bytes) -> LocalFuture<'_, io::Result<()>> {
         let open = self.open.clone();
         let transfer = Transfer::write(open, position, data.clone(), Sync::Kernel, Class::Append);
@@ -243,7 +242,7 @@ impl File for RingFile {
     }
 
     fn len(&self) -> LocalFuture<'_, io::Result<u64>> {
-        // Answered from memory: not worth a helper thread.
+        // `fstat` is served from memory, so it does not need a helper thread.
         Box::pin(std::future::ready(self.open.len()))
     }
 }
@@ -255,21 +254,22 @@ async fn ended(running: Pending) -> io::Result<Transfer> {
     }
     match outcome {
         Outcome::Transfer(transfer) => Ok(transfer),
-        _ => unreachable!("a transfer comes back from the driver"),
+        _ => unreachable!("the driver returns the transfer on completion"),
     }
 }
 
-/// What may block is done by threads of the kernel that count as this process's. Where it can start none it gives the
-/// operation up before it has begun, and a helper thread of ours takes it: one is always there.
+/// Whether the kernel canceled an operation because it could not start a worker thread. Kernel workers run
+/// operations that may block, and count against this process's thread limit. The operation has not started,
+/// so it is retried on our helper pool, which always has a thread.
 fn found_no_worker(error: &io::Error) -> bool {
     error.raw_os_error() == Some(libc::ECANCELED)
 }
 
-/// Said here rather than by the kernel: some filesystems would quietly fall back to the page cache.
+/// Checks alignment here, because some filesystems silently fall back to the page cache instead of failing.
 fn misaligned(position: u64, data: &[u8]) -> Option<io::Error> {
     let aligned = position.is_multiple_of(BLOCK_BYTES as u64)
         && data.len().is_multiple_of(BLOCK_BYTES)
         && (data.is_empty() || data.as_ptr().addr().is_multiple_of(BLOCK_BYTES));
-    let why = "a direct write needs position, length and memory in whole blocks";
+    let why = "the position, length and buffer address of a direct write must be block-aligned";
     (!aligned).then(|| io::Error::new(io::ErrorKind::InvalidInput, why))
 }

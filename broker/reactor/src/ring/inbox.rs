@@ -1,5 +1,6 @@
-//! Memory for what clients send while nobody has made room for it. The kernel picks a buffer when something comes, so that an
-//! idle connection holds none. What came is copied out at once: a handful of buffers does for any number of connections.
+//! A provided buffer ring for receives where the caller has no buffer. The kernel picks a buffer when data
+//! arrives, so an idle connection holds none. The data is copied out immediately, so a few buffers serve any
+//! number of connections.
 
 use std::io;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -12,50 +13,51 @@ use storage::buffer::Buffer;
 
 use crate::bytes_pool::BytesPool;
 
-/// What a read brought.
+/// The result of a receive.
 pub(super) struct Received {
     pub(super) bytes: BytesMut,
-    /// There is more in the socket.
+    /// Whether the socket has more data.
     pub(super) more: bool,
 }
 
 pub(super) struct Inbox {
-    /// Buffers that the kernel may use, as it wants to be told of them.
+    /// The ring of `BufRingEntry` descriptors through which buffers are provided to the kernel.
     entries: Buffer,
     memory: Buffer,
-    /// Behind the last of the entries.
+    /// The index after the last provided entry.
     tail: u16,
     copies: BytesPool,
 }
 
 impl Inbox {
-    /// An error where the kernel knows no such thing (before Linux 5.19).
+    /// Fails if the kernel does not support provided buffer rings (before Linux 5.19).
     pub(super) fn new(submitter: &Submitter<'_>) -> io::Result<Self> {
         let entries = Buffer::heap(usize::from(BUFFERS) * size_of::<BufRingEntry>());
         let memory = Buffer::heap(usize::from(BUFFERS) * BUFFER_BYTES);
         let mut inbox = Self { entries, memory, tail: 0, copies: BytesPool::default() };
         let address = inbox.entries.whole().as_mut_ptr() as u64;
-        // SAFETY: the memory is aligned to pages and stays where it is until `leave`.
+        // SAFETY: the memory is page-aligned and does not move until `unregister`.
         unsafe { submitter.register_buf_ring_with_flags(address, BUFFERS, GROUP, 0)? };
         (0..BUFFERS).for_each(|buffer| inbox.give(buffer));
         Ok(inbox)
     }
 
-    /// To be called before the memory goes: from then on the kernel finds no buffer. If it refuses, the ring still goes first.
+    /// Stops the kernel from using the buffers. Must be called before the memory is freed. If it fails, the
+    /// ring is still dropped before the memory.
     pub(super) fn leave(&self, submitter: &Submitter<'_>) {
         if let Err(error) = submitter.unregister_buf_ring(GROUP) {
-            tracing::debug!(%error, "buffers for clients stay registered until the ring is gone");
+            tracing::debug!(%error, "failed to unregister the receive buffers; they stay registered until the ring is closed");
         }
     }
 
-    /// Waits until something comes, and takes it.
+    /// Builds the submission entry that receives a socket's next data.
     pub(super) fn entry(socket: Fd) -> Entry {
         let receive = opcode::Recv::new(socket, std::ptr::null_mut(), 0).buf_group(GROUP);
-        // There is nothing yet, as far as is known: no need to try before waiting.
+        // No data is expected yet, so poll first instead of attempting a read.
         receive.ioprio(POLL_FIRST).build().flags(Flags::BUFFER_SELECT)
     }
 
-    /// What a completion of such an entry brought.
+    /// Copies out the data of a completed receive and provides its buffer to the kernel again.
     pub(super) fn take(&mut self, result: i32, flags: u32) -> Received {
         let mut bytes = BytesMut::new();
         if let Some(buffer) = cqueue::buffer_select(flags) {
@@ -70,8 +72,8 @@ impl Inbox {
         let memory = &mut self.memory.whole()[usize::from(buffer) * BUFFER_BYTES..][..BUFFER_BYTES];
         let address = memory.as_mut_ptr() as u64;
         let first: *mut BufRingEntry = self.entries.whole().as_mut_ptr().cast();
-        // SAFETY: there are `BUFFERS` entries, aligned as the memory is. The kernel reads none behind the tail, which lies
-        // in a field of the first entry that is of no other use.
+        // SAFETY: there are `BUFFERS` entries, aligned like the memory. The kernel reads none past the tail,
+        // which is stored in an otherwise unused field of the first entry.
         unsafe {
             let entry = first.add(usize::from(self.tail % BUFFERS));
             (*entry).set_addr(address);
@@ -83,11 +85,12 @@ impl Inbox {
     }
 }
 
-/// A power of two. When more connections than these are read from in one turn, the others do with a call of their own.
+/// Must be a power of two. If more connections than this receive data in one pump iteration, the rest fall
+/// back to a system call.
 const BUFFERS: u16 = 64;
-/// Most requests are smaller. All buffers together are to stay in a core's cache.
+/// Most requests are smaller than this. All buffers together should fit in a core's cache.
 pub(super) const BUFFER_BYTES: usize = 4 << 10;
-/// There is one group of buffers.
+/// The id of the only buffer group.
 const GROUP: u16 = 0;
 /// `IORING_RECVSEND_POLL_FIRST`.
 const POLL_FIRST: u16 = 1;

@@ -1,8 +1,9 @@
-//! Whose turn it is: transfers of each kind wait here until there is room for them in the device.
+//! Limits the transfers in flight on the device, with one queue (lane) per kind of transfer.
 
 use std::collections::VecDeque;
 
-/// Reads and writes by their class. Fsyncs have their own, so that no write waits behind a batch of them.
+/// Reads and writes have one lane per class. Fsyncs have their own, so that no write waits behind a batch of
+/// them.
 #[derive(Clone, Copy)]
 pub(super) enum Lane {
     Append,
@@ -14,11 +15,11 @@ pub(super) enum Lane {
 #[derive(Default)]
 pub(super) struct Lanes([Queue; 4]);
 
-/// Transfers of one lane.
+/// The transfers of one lane.
 #[derive(Default)]
 struct Queue {
     under_way: usize,
-    /// Of those under way.
+    /// Total size of the transfers in flight.
     bytes: usize,
     waiting: VecDeque<Waiting>,
 }
@@ -33,7 +34,7 @@ impl Lanes {
         self.0[lane as usize].waiting.push_back(Waiting { key, bytes });
     }
 
-    /// The next transfer of a lane, if it may begin.
+    /// Dequeues a lane's next transfer, if the lane's limits allow it to start.
     pub(super) fn begin(&mut self, lane: Lane) -> Option<usize> {
         let queue = &mut self.0[lane as usize];
         let bytes = queue.bytes + queue.waiting.front()?.bytes;
@@ -50,7 +51,7 @@ impl Lanes {
         queue.bytes -= bytes;
     }
 
-    /// Transfers under way, and waiting for their turn.
+    /// Returns the number of transfers in flight and queued.
     pub(super) fn load(&self) -> (usize, usize) {
         (
             self.0.iter().map(|queue| queue.under_way).sum(),
@@ -59,12 +60,13 @@ impl Lanes {
     }
 }
 
-/// Transfers of each lane that may be in flight at once: background work leaves the device to appends.
+/// Maximum transfers in flight per lane. The background limit is low, to leave the device to appends.
 const DEPTHS: [usize; 4] = [128, 32, 4, FSYNCS_MAX];
-/// And their bytes: an append waits in the device behind what is there already. Enough to keep a fast one busy. With a half or a
-/// quarter of the reads, producers beside a consumer that catches up were answered no sooner.
+/// Maximum bytes in flight per lane, since an append waits behind whatever the device has queued. The limits
+/// are enough to keep a fast device busy. Halving or quartering the read limit did not improve produce
+/// latency next to a catching-up consumer.
 const BYTES: [usize; 4] = [usize::MAX, 4 << 20, 4 << 20, usize::MAX];
-/// Each occupies one of the kernel's worker threads until it ends.
+/// Each fsync occupies a kernel worker thread until it completes.
 pub(super) const FSYNCS_MAX: usize = 16;
 
 #[cfg(test)]

@@ -1,11 +1,10 @@
-//! The one task per core that brings the outside in: it runs the mailbox, hands operations to the ring
-//! and reaps them, fires timers, and lets background work have its turn. When nothing is due it waits in
-//! the ring, and with it the whole core.
+//! The event loop task of a core. It runs mailbox jobs, submits and reaps ring operations, fires timers and
+//! schedules background work. When no task is runnable it sleeps in the ring, which blocks the whole core.
 //!
-//! So glommio never goes to sleep. Each of its naps costs it a dozen system calls on three rings, for
-//! timers of its own among others, and it looks at none of them while any task is due. Its preempt timer
-//! is meant against that, but if it fires before the first task of a round has run, glommio sleeps on
-//! tasks that are due; it is off (see `executor.rs`).
+//! As a result glommio itself never sleeps. Each of its sleeps costs a dozen system calls on three rings,
+//! partly for its own timers, and it polls none of those rings while any task is runnable. Its preempt timer
+//! is meant to fix that, but if the timer fires before the first task of a round has run, glommio sleeps
+//! despite runnable tasks. So the timer is disabled (see `executor.rs`).
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -42,12 +41,12 @@ impl Eventfd {
 
 impl Bell for Eventfd {
     fn ring(&self) {
-        // It fails only when the counter is full, after more rings than there can be.
+        // This only fails if the counter overflows, which would take an impossible number of wakeups.
         let _ = rustix::io::write(&self.0, &1_u64.to_ne_bytes());
     }
 }
 
-/// Runs until the machine stops.
+/// Runs until the runtime stops.
 pub(super) async fn pump(
     seat: &Seat,
     driver: &Driver,
@@ -64,7 +63,7 @@ pub(super) async fn pump(
     let mut worked_ns = now_ns;
     loop {
         let more = mailbox.run_some();
-        // Order: after the jobs, since the one that told of the stop may have been among them.
+        // Order: check after running the jobs, since the stop notification may have been one of them.
         if seat.shared.is_stopping() {
             return;
         }
@@ -87,7 +86,7 @@ pub(super) async fn pump(
             }
             executor().yield_task_queue_now().await;
         } else if now_ns - worked_ns < spin_ns {
-            // Others find the core awake, and ring no bell.
+            // While spinning, the core counts as awake, so senders skip the wakeup.
             driver.turn().expect(KERNEL);
             std::hint::spin_loop();
         } else if mailbox.begin_wait() {
@@ -104,20 +103,20 @@ pub(super) async fn pump(
     }
 }
 
-/// How long what is queued for the kernel may wait for more while tasks are due: one system call and one
-/// word to the device then start all of it.
+/// How long submissions may be delayed while tasks are runnable, so that one system call and one device
+/// notification start a whole batch.
 const TURN_NS: u64 = 50_000;
 
-/// How often a core looks, when nothing is due, for memory that it does not need any more.
+/// How often an idle core checks for registered memory to release.
 const LOOK_NS: u64 = 1_000_000_000;
 
-const KERNEL: &str = "a core cannot go on without its ring";
+const KERNEL: &str = "io_uring_enter failed; a core cannot continue without its ring";
 
-/// Background tasks between two chunks of work.
+/// Background tasks that have yielded between two chunks of work.
 pub(super) struct Breaths {
     waiting: RefCell<VecDeque<Rc<Breath>>>,
     released_ns: Cell<u64>,
-    /// How long a busy core may keep background work waiting.
+    /// The longest time that a busy core may keep background work waiting.
     gap_ns: u64,
 }
 
@@ -134,7 +133,7 @@ impl Breaths {
         Self { waiting: RefCell::default(), released_ns: Cell::new(0), gap_ns }
     }
 
-    /// Waits until nothing else is to be done on this core, or for the share that is due anyway.
+    /// Waits until the core is otherwise idle, or until background work is due its CPU share.
     pub(super) fn breathe(self: &Rc<Self>) -> LocalFuture<'static, ()> {
         let breath = Rc::new(Breath::default());
         let breaths = self.clone();
@@ -151,7 +150,7 @@ impl Breaths {
         }))
     }
 
-    /// Lets one task go on; false if none did.
+    /// Resumes one background task, if one may run. Returns false if none was resumed.
     fn release(&self, busy: bool, now_ns: u64) -> bool {
         if busy && now_ns - self.released_ns.get() < self.gap_ns {
             return false;
@@ -167,7 +166,7 @@ impl Breaths {
     }
 }
 
-/// Lets the tasks that are due run first.
+/// Yields to the tasks that are currently runnable.
 pub(super) async fn yield_now() {
     let mut yielded = false;
     poll_fn(|context| {
@@ -180,5 +179,5 @@ pub(super) async fn yield_now() {
     .await;
 }
 
-/// What a background task may do between two breaths.
+/// How long a background task may run between two yields.
 const CHUNK_NS: u64 = 50_000;

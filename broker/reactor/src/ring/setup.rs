@@ -1,4 +1,4 @@
-//! How a core's ring is made, and what it says when something fails.
+//! Creates a core's ring and classifies its errors.
 
 use std::io;
 
@@ -6,11 +6,11 @@ use io_uring::{IoUring, Submitter};
 
 use super::lanes::FSYNCS_MAX;
 
-/// The ring, with as many of the useful flags as this kernel knows.
+/// Creates the ring with as many of the useful setup flags as this kernel supports.
 pub(super) fn build() -> io::Result<IoUring> {
     let attempts: [fn(&mut io_uring::Builder); 4] = [
         |builder| {
-            // Completions are worked on when the core asks for them, not in the middle of something.
+            // Process completions only when the core polls for them, instead of interrupting it.
             builder.setup_defer_taskrun().setup_taskrun_flag().setup_single_issuer();
         },
         |builder| {
@@ -32,36 +32,37 @@ pub(super) fn build() -> io::Result<IoUring> {
             Err(error) => return Err(error),
         }
     }
-    Err(refusal.expect("attempts were made"))
+    Err(refusal.expect("at least one attempt was made"))
 }
 
-/// Raises the limit on this thread's kernel workers by as many as fsyncs can occupy. The default is four
-/// per CPU, and a write that needs a worker (to update the inode, say) would queue behind the fsyncs.
+/// Raises this thread's limit of kernel workers by the number that fsyncs can occupy. With the default of
+/// four per CPU, a write that needs a worker (for example to update the inode) would queue behind the fsyncs.
 pub(super) fn allow_workers(submitter: &Submitter<'_>) {
-    // Zero reads a limit without changing it. Kernels before 5.15 refuse, and keep their default.
+    // Zero reads a limit without changing it. Kernels before 5.15 reject the call and keep their default.
     let mut limits = [0, 0];
     if submitter.register_iowq_max_workers(&mut limits).is_ok() {
         let _ = submitter.register_iowq_max_workers(&mut [limits[0] + FSYNCS_MAX as u32, 0]);
     }
 }
 
-/// Errors of entering the kernel that go by themselves: a signal, or completions waiting to be reaped.
+/// Whether an `io_uring_enter` error is transient: a signal, or completions that must be reaped first.
 pub(super) fn is_passing(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EINTR | libc::EAGAIN | libc::EBUSY))
 }
 
-/// An error that does not go by itself, in words where the kernel's own would mislead.
+/// Replaces the kernel's text for a fatal ring error where it would mislead.
 pub(super) fn named(error: io::Error) -> io::Error {
     match error.raw_os_error() {
-        // Somebody waits for each of them, and memory that the kernel is done with would never be known to be free.
+        // Fatal: a task waits for each completion, and memory that the kernel has finished with would never
+        // be freed.
         Some(libc::EBADR) => io::Error::other("the kernel had no memory for completions and dropped some"),
         _ => error,
     }
 }
 
 pub(super) const SUBMISSIONS: u32 = 256;
-/// More than these wait in the kernel. Small, since from Linux 6.14 on the rings of an ordinary user
-/// count as locked memory.
+/// Further completions wait in the kernel's overflow list. Kept small, since from Linux 6.14 on an
+/// unprivileged user's rings count as locked memory.
 const COMPLETIONS: u32 = 1024;
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Files registered with the ring, which spares the kernel a look-up per operation. Lives on one core.
+//! The ring's table of registered files, which saves the kernel a descriptor lookup per operation. Used by
+//! one core only.
 
 use std::cell::{Cell, RefCell};
 use std::fs::File;
@@ -10,20 +11,20 @@ use io_uring::Submitter;
 use crate::limits;
 
 pub(super) struct Slots {
-    /// How many there are; 0 if the kernel has no such table.
+    /// The number of slots; 0 if the kernel does not support the table.
     all: u32,
     free: RefCell<Vec<u32>>,
-    /// Slots that were ever used.
+    /// The number of slots that have ever been used.
     used: Cell<u32>,
-    /// Closed files, the slot of which the kernel still has to be told about.
+    /// Released files whose slots have not been cleared in the kernel yet.
     leaving: RefCell<Vec<(u32, Arc<File>)>>,
-    /// Files to close where closing may block.
+    /// Files to close on a helper thread, since closing may block.
     left: RefCell<Vec<Arc<File>>>,
 }
 
 impl Slots {
     pub(super) fn new(submitter: &Submitter<'_>) -> Self {
-        // The kernel refuses a table for more files than may be open.
+        // The kernel rejects a table larger than the open-file limit.
         let all = SLOTS_MAX.min(u32::try_from(limits::open_files()).unwrap_or(u32::MAX));
         let exist = submitter.register_files_sparse(all).is_ok();
         Self {
@@ -35,7 +36,7 @@ impl Slots {
         }
     }
 
-    /// A slot for a file, if one is left.
+    /// Registers a file and returns its slot, if one is available.
     pub(super) fn enter(&self, submitter: &Submitter<'_>, fd: RawFd) -> Option<u32> {
         let free = self.free.borrow_mut().pop();
         let slot = match free {
@@ -50,7 +51,7 @@ impl Slots {
         None
     }
 
-    /// A file that nothing uses any more.
+    /// Queues a file that is no longer used for unregistering and closing.
     pub(super) fn leave(&self, slot: Option<u32>, file: Arc<File>) {
         match slot {
             Some(slot) => self.leaving.borrow_mut().push((slot, file)),
@@ -58,31 +59,31 @@ impl Slots {
         }
     }
 
-    /// Tells the kernel of the files that left.
+    /// Clears the slots of released files in the kernel.
     pub(super) fn release(&self, submitter: &Submitter<'_>) {
         if self.leaving.borrow().is_empty() {
             return;
         }
         for (slot, file) in self.leaving.take() {
-            // A slot that cannot be emptied keeps its file open; it is not used again.
+            // A slot that cannot be cleared keeps its file open and is never reused.
             match submitter.register_files_update(slot, &[EMPTY]) {
                 Ok(_) => self.free.borrow_mut().push(slot),
                 Err(error) => {
-                    tracing::warn!(%error, fd = file.as_raw_fd(), "a closed file stays in the ring's table");
+                    tracing::warn!(%error, fd = file.as_raw_fd(), "failed to remove a closed file from the io_uring file table; the file stays open");
                 }
             }
-            // Order: the descriptor goes last, so that the final close, which may free a deleted file's
-            // blocks, does not happen in the table's update on this thread.
+            // Order: close the descriptor last, so that the final close, which may free a deleted file's
+            // blocks, does not run on this thread during the table update.
             self.left.borrow_mut().push(file);
         }
     }
 
-    /// Files to close elsewhere.
+    /// Returns the files to close on a helper thread.
     pub(super) fn take_left(&self) -> Vec<Arc<File>> {
         self.left.take()
     }
 }
 
-/// Files beyond these are used by their descriptor.
+/// Files beyond this number are accessed by their plain descriptor.
 const SLOTS_MAX: u32 = 4096;
 const EMPTY: RawFd = -1;

@@ -1,5 +1,4 @@
-//! Tasks that are counted while they are due, so that the pump knows when the core may wait: glommio
-//! does not tell.
+//! Counts runnable tasks, so that the pump knows when the core may sleep. glommio does not expose this.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -12,11 +11,11 @@ use crate::mailbox::Mailbox;
 use crate::seat::Guarded;
 
 thread_local! {
-    /// To ask each time is to count the owners of the thread's handle up and down.
+    /// Cached, because `thread::current()` updates a reference count on every call.
     static THREAD: ThreadId = thread::current().id();
 }
 
-/// The tasks of one core that have been woken and not been polled since.
+/// Counts a core's tasks that have been woken and not yet polled.
 pub(super) struct Due {
     count: AtomicUsize,
     thread: ThreadId,
@@ -24,7 +23,7 @@ pub(super) struct Due {
 }
 
 impl Due {
-    /// Must be called on the thread of its core.
+    /// Must be called on the core's own thread.
     pub(super) fn new(mailbox: Arc<Mailbox>) -> Arc<Self> {
         Arc::new(Self { count: AtomicUsize::new(0), thread: THREAD.with(|it| *it), mailbox })
     }
@@ -33,7 +32,7 @@ impl Due {
         self.count.load(Ordering::Relaxed) > 0
     }
 
-    // Atomics only because wakers have to be `Sync`: one thread writes them.
+    // The count is atomic only because wakers must be `Sync`; a single thread writes it.
     fn add(&self) {
         self.count.store(self.count.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }
@@ -43,24 +42,24 @@ impl Due {
     }
 }
 
-/// A task as it is given to glommio.
+/// Wraps a task for glommio and keeps the runnable count up to date.
 pub(super) struct Counted {
     task: Guarded,
     turn: Arc<Turn>,
     waker: Waker,
 }
 
-/// Whether a task is due; its waker.
+/// A task's waker, which tracks whether the task is runnable.
 struct Turn {
     due: Arc<Due>,
     is_due: AtomicBool,
     ended: AtomicBool,
-    /// glommio's. Known from the first poll on.
+    /// glommio's waker, set at the first poll.
     waker: OnceLock<Waker>,
 }
 
 impl Counted {
-    /// A task that is given to glommio at once, which makes it due.
+    /// The task starts out runnable, so it must be spawned immediately.
     pub(super) fn new(task: Guarded, due: &Arc<Due>) -> Self {
         due.add();
         let turn = Arc::new(Turn {
@@ -96,14 +95,14 @@ impl Drop for Counted {
 
 impl Turn {
     fn begin(&self) {
-        // Only its own thread comes here, so two steps do, which cost less than a swap.
+        // Only the core's own thread runs this, so a load and a store suffice; they are cheaper than a swap.
         if self.is_due.load(Ordering::Relaxed) {
             self.is_due.store(false, Ordering::Relaxed);
             self.due.subtract();
         }
     }
 
-    /// Wakers may outlive their task; from now on they do nothing.
+    /// Turns further wakeups into no-ops, since wakers may outlive their task.
     fn end(&self) {
         self.ended.store(true, Ordering::Relaxed);
         self.begin();
@@ -126,7 +125,7 @@ impl Wake for Turn {
         }
         self.is_due.store(true, Ordering::Relaxed);
         self.due.add();
-        // Before the first poll a task is due, so that it does not come this far.
+        // The waker is always set here: before its first poll a task is runnable, which returns early above.
         if let Some(waker) = self.waker.get() {
             waker.wake_by_ref();
         }
@@ -171,7 +170,7 @@ mod tests {
             Poll::Pending
         });
         let mut task = Counted::new(seat.guard(Box::pin(waiting)), &due);
-        assert!(due.any(), "a new task is due");
+        assert!(due.any(), "a new task is runnable");
         assert!(poll(&mut task).is_pending());
         assert!(!due.any());
         let waker = kept.borrow().clone().expect("the task was polled");
@@ -182,9 +181,9 @@ mod tests {
         assert!(!due.any());
         waker.wake_by_ref();
         drop(task);
-        assert!(!due.any(), "who is gone is not due");
+        assert!(!due.any(), "a dropped task is not runnable");
         waker.wake();
-        assert!(!due.any(), "a waker outlives its task and does nothing");
+        assert!(!due.any(), "waking a dropped task has no effect");
     }
 
     #[test]
@@ -195,7 +194,7 @@ mod tests {
         assert!(poll(&mut task).is_pending());
         let waker = task.waker.clone();
         thread::spawn(move || waker.wake()).join().unwrap();
-        assert!(!due.any(), "only its own thread counts");
+        assert!(!due.any(), "only the core's own thread updates the count");
         assert!(!seat.mailbox().run_some());
         assert!(due.any());
     }

@@ -1,5 +1,5 @@
-//! One core's timers. glommio has its own, but looks at them only when it goes to sleep, which here it
-//! never does: see `pump`.
+//! A core's timers. glommio checks its own timers only when it goes to sleep, which it never does here; see
+//! `pump`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -10,13 +10,13 @@ use std::task::{Context, Poll, Waker};
 
 #[derive(Default)]
 pub(super) struct Timers {
-    /// By deadline in nanoseconds of the machine's clock, and a number that makes it unique.
+    /// Keyed by deadline (nanoseconds on the runtime's clock) and a unique id.
     waiting: RefCell<BTreeMap<(u64, u64), Waker>>,
     numbers: Cell<u64>,
 }
 
 impl Timers {
-    /// Ends when the clock has reached `deadline_ns` and the pump has seen it.
+    /// Returns a future that completes once the pump sees the clock reach `deadline_ns`.
     pub(super) fn until(self: &Rc<Self>, deadline_ns: u64) -> Sleep {
         let number = self.numbers.replace(self.numbers.get() + 1);
         Sleep { timers: self.clone(), key: (deadline_ns, number), state: State::New }
@@ -27,7 +27,7 @@ impl Timers {
         self.waiting.borrow().first_key_value().map(|(key, _)| key.0)
     }
 
-    /// Wakes whoever's deadline has come.
+    /// Wakes all tasks whose deadline has passed.
     pub(super) fn fire(&self, now_ns: u64) {
         while let Some(waker) = self.take_due(now_ns) {
             waker.wake();
@@ -81,7 +81,7 @@ impl Future for Sleep {
 impl Drop for Sleep {
     fn drop(&mut self) {
         if self.state == State::Waiting {
-            // Order: a waker, when dropped, may run code that comes here again.
+            // Order: release the borrow before dropping the waker, which may re-enter this code.
             let waker = self.timers.waiting.borrow_mut().remove(&self.key);
             drop(waker);
         }

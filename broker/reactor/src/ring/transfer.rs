@@ -1,5 +1,5 @@
-//! One direct read or write: possibly several operations of the ring, since the kernel may do less than
-//! it was asked and large background work goes in pieces.
+//! One direct read or write. It may take several ring operations, since the kernel may return a short count
+//! and large background transfers are split.
 
 use std::io;
 use std::os::fd::AsRawFd;
@@ -29,22 +29,22 @@ pub(super) struct Transfer {
 enum Memory {
     Read(Buffer),
     Write(Bytes),
-    /// Nothing is moved; what was written is flushed.
+    /// No data; the transfer is an fdatasync.
     Flush,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     Done,
-    /// Ask for [`Transfer::entry`] again.
+    /// Submit another [`Transfer::entry`].
     Again,
     Failed(i32),
 }
 
 impl Transfer {
-    /// Reads `total` bytes, whole blocks, into the beginning of `buffer`.
+    /// Reads `total` bytes, a multiple of the block size, into the start of `buffer`.
     pub(super) fn read(file: Rc<Open>, position: u64, buffer: Buffer, total: usize, class: Class) -> Self {
-        assert!(total <= buffer.capacity(), "the kernel writes into the buffer only");
+        assert!(total <= buffer.capacity(), "the read must fit in the buffer");
         Self::new(file, Memory::Read(buffer), position, total, Sync::Later, class)
     }
 
@@ -70,24 +70,24 @@ impl Transfer {
         }
     }
 
-    /// In all.
+    /// The total size of the transfer.
     pub(super) fn bytes(&self) -> usize {
         self.total
     }
 
-    /// What a read brought.
+    /// Returns the data that was read.
     pub(super) fn into_read(self) -> io::Result<Bytes> {
         match self.memory {
             Memory::Read(mut buffer) => {
                 buffer.set_len(self.done);
                 Ok(buffer.freeze())
             }
-            Memory::Write(_) | Memory::Flush => Err(io::Error::other("not a read")),
+            Memory::Write(_) | Memory::Flush => Err(io::Error::other("the transfer is not a read")),
         }
     }
 
-    /// The operation for what is left to do. The memory it names belongs to this transfer, which must
-    /// outlive the operation; neither [`Buffer`] nor [`Bytes`] move their content when they are moved.
+    /// Builds the submission entry for the remaining work. It points to memory owned by this transfer, which
+    /// must outlive the operation; moving a [`Buffer`] or [`Bytes`] does not move its contents.
     pub(super) fn entry(&mut self, registered: impl FnOnce(&[u8]) -> Option<u16>) -> Entry {
         let slot = self.file.slot().filter(|_| self.sync != Sync::Kernel);
         let fd = types::Fd(match (slot, self.sync) {
@@ -123,7 +123,7 @@ impl Transfer {
         if slot.is_some() { entry.flags(Flags::FIXED_FILE) } else { entry }
     }
 
-    /// Takes in what the kernel says of the last operation.
+    /// Handles the kernel's result for the last operation.
     pub(super) fn completed(&mut self, result: i32) -> Progress {
         let n = match usize::try_from(result) {
             Ok(n) => n,
@@ -145,7 +145,7 @@ impl Transfer {
         if self.done.is_multiple_of(BLOCK_BYTES) {
             return Progress::Again;
         }
-        // Inside a block: the end of the file, or the kernel stopped half way for a reason of its own.
+        // The read stopped inside a block: either at the end of the file, or it was a short read.
         match self.file.len() {
             Ok(len) if self.position + self.done as u64 >= len => Progress::Done,
             Ok(_) => self.step_back(libc::EIO),
@@ -162,7 +162,7 @@ impl Transfer {
         }
     }
 
-    /// Begins again at a block's border, as direct operations must.
+    /// Retries from the last block boundary, as direct I/O requires.
     fn step_back(&mut self, errno: i32) -> Progress {
         self.done -= self.done % BLOCK_BYTES;
         self.retry(errno)
@@ -178,8 +178,8 @@ fn length(piece: &[u8]) -> u32 {
     u32::try_from(piece.len()).expect("bounded by piece_bytes")
 }
 
-/// The most that one operation moves. Background work in small pieces, so that an append never waits
-/// behind much of it; appends whole, since each durable piece would cost a flush.
+/// The maximum size of one operation. Background transfers use small pieces, so that an append never waits
+/// long behind them. Appends are not split, since each durable piece would cost a device cache flush.
 fn piece_bytes(class: Class) -> usize {
     match class {
         Class::Append => 1 << 30,
@@ -188,5 +188,5 @@ fn piece_bytes(class: Class) -> usize {
     }
 }
 
-/// Attempts at an operation that the kernel keeps interrupting or cutting short.
+/// Maximum retries of an operation that is repeatedly interrupted or returns a short count.
 const RETRIES_MAX: u32 = 16;

@@ -1,5 +1,5 @@
-//! Sleeping cores that this core has sent jobs to. They are woken when its ready tasks have run, so that
-//! they find all jobs at once and do not fall asleep between two of them.
+//! Defers waking the sleeping cores that this core has sent jobs to. They are woken after this core's
+//! runnable tasks have run, so that they find all jobs at once instead of falling asleep between two of them.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ impl Wakeups {
         Self { mailboxes, cores: RefCell::default(), since_ns: Cell::new(0) }
     }
 
-    /// True if this job is the reason why the core will be woken.
+    /// Enqueues a job. Returns true if this job causes the target core to be woken.
     pub(super) fn send(&self, core: usize, job: Job, now_ns: impl FnOnce() -> u64) -> bool {
         if !self.mailboxes[core].push(job) {
             return false;
@@ -79,7 +79,7 @@ mod tests {
         assert!(mailbox.begin_wait());
         assert_eq!([send(0), send(1)], [(true, 0), (false, 0)]);
         wakeups.flush();
-        assert_eq!(send(2), (false, 1), "it is awake");
+        assert_eq!(send(2), (false, 1), "the receiver is awake");
         assert!(!mailbox.run_some() && mailbox.begin_wait());
         assert_eq!([send(3), send(2 + DELAY_NS), send(3 + DELAY_NS)], [(true, 1), (false, 1), (false, 2)]);
     }

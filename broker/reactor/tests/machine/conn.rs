@@ -8,7 +8,7 @@ use reactor::{Conn, Kind, host};
 
 use super::{both, check, kinds, run, sleep_ms, spawn};
 
-/// Accepts connections and sends back what each one sends, until the peer is done.
+/// Starts a server that echoes each connection's data until the peer closes it.
 fn echo_server() -> SocketAddr {
     let listener = host().listen("127.0.0.1:0".parse().unwrap(), 128).unwrap();
     let address = listener.local();
@@ -31,12 +31,12 @@ fn echo_server() -> SocketAddr {
 async fn read_exactly(conn: &Rc<dyn Conn>, bytes: usize) -> BytesMut {
     let mut read = BytesMut::with_capacity(bytes);
     while read.len() < bytes {
-        assert_ne!(conn.read(&mut read).await.unwrap(), 0, "ended after {} of {bytes}", read.len());
+        assert_ne!(conn.read(&mut read).await.unwrap(), 0, "end of stream after {} of {bytes} bytes", read.len());
     }
     read
 }
 
-/// Bytes whose value tells their place.
+/// Returns bytes whose values depend on their position.
 fn pattern(bytes: usize) -> Bytes {
     (0..bytes).map(|at| (at % 251) as u8).collect::<Vec<_>>().into()
 }
@@ -80,7 +80,7 @@ fn a_big_gather_list_reaches_a_slow_reader_whole_while_both_sides_write() {
             assert!(read == expected, "the bytes arrived in another order");
         };
         both(reading, async move { writer.write(&gather).await.unwrap() }).await;
-        // The other direction was never in the way.
+        // The opposite direction still works.
         far.write(&[Bytes::from_static(b"ok")]).await.unwrap();
         assert_eq!(read_exactly(&near, 2).await, b"ok"[..]);
     });
@@ -102,7 +102,7 @@ fn who_waits_for_many_bytes_is_woken_by_the_last_of_them_or_by_the_end() {
                 near.write(&[pattern(10_000)]).await.unwrap();
                 sleep_ms(10).await;
                 if poll_once(&mut arrived).await.is_some() {
-                    return assert_eq!(kind, Kind::Portable, "it was woken for a part");
+                    return assert_eq!(kind, Kind::Portable, "woken before all bytes arrived");
                 }
             }
             near.write(&[pattern(10_000)]).await.unwrap();
@@ -177,7 +177,7 @@ fn close_ends_a_pending_write() {
         both(
             async move {
                 let parts = [pattern(30_000_000)];
-                assert!(writer.write(&parts).await.is_err(), "nobody reads");
+                assert!(writer.write(&parts).await.is_err(), "the write must fail, since the peer never reads");
             },
             async move {
                 sleep_ms(20).await;
@@ -239,14 +239,14 @@ fn a_crowd_that_speaks_at_once_is_heard_whole() {
                 near.write(std::slice::from_ref(&sent)).await.unwrap();
                 let mut read = BytesMut::new();
                 while read.len() < sent.len() {
-                    // Nobody makes room: that is the machine's affair.
+                    // Supply no capacity, so that the runtime has to provide the buffer.
                     let mut part = BytesMut::new();
                     assert_ne!(far.read(&mut part).await.unwrap(), 0);
                     read.extend_from_slice(&part);
                 }
                 assert!(read == sent, "round {round}");
             });
-            // All have written before the ring hears of any.
+            // All clients write before the ring reports any data.
             let mut readings: Vec<_> = readings.map(Box::pin).collect();
             let all = std::future::poll_fn(|context| {
                 readings.retain_mut(|reading| reading.as_mut().poll(context).is_pending());
@@ -286,7 +286,7 @@ fn a_released_connection_goes_on_where_it_is_adopted() {
         let far = host().adopt(listener.accept().await.unwrap()).unwrap();
         near.write(&[pattern(10)]).await.unwrap();
         assert_eq!(read_exactly(&far, 10).await, pattern(10));
-        // What comes while nobody reads is read by the next core.
+        // Data that arrives while no read is pending is read by the adopting core.
         near.write(&[pattern(20)]).await.unwrap();
         let socket = far.release().unwrap();
         far.close();
@@ -303,7 +303,7 @@ fn a_released_connection_goes_on_where_it_is_adopted() {
             }),
         );
         assert_eq!(read_exactly(&near, 1).await, b"1"[..]);
-        assert_eq!(near.read(&mut BytesMut::new()).await.unwrap(), 0, "its end comes through as well");
+        assert_eq!(near.read(&mut BytesMut::new()).await.unwrap(), 0, "end of stream is delivered too");
     });
 }
 

@@ -12,7 +12,7 @@ use storage::disk::{BLOCK_BYTES, Class, File, Mode, Sync};
 
 use super::{check, disk, kinds, run, sleep_ms};
 
-/// Blocks each of which holds its number.
+/// Returns blocks that are each filled with their own number.
 fn numbered(first: u8, blocks: usize) -> Buffer {
     let mut buffer = disk().buffer(blocks * BLOCK_BYTES);
     for block in 0..blocks {
@@ -53,7 +53,7 @@ fn writes_by_way_of_the_kernel_alone_mix_with_direct_ones() {
     check(1, || async {
         let file = create("log").await;
         for round in 0..40_u8 {
-            // All of one turn, in the file's old name and its new one; nobody waits for the first.
+            // Submit the writes together, before and after the file is renamed. The first is never awaited.
             let write = |at: u8, sync| {
                 file.write_at(u64::from(at) * 4096, numbered(round + at, 1).freeze(), sync, Class::Append)
             };
@@ -86,7 +86,8 @@ fn what_waits_is_counted() {
                     under_way.push(write);
                 }
             }
-            // Helper threads go on by themselves; a ring's results wait for the core.
+            // Only the ring's counts are deterministic: its completions wait for the core, while helper
+            // threads run on their own.
             if kind == Kind::Ring {
                 assert_eq!((host().load().transfers, host().load().transfers_waiting), (128, 72));
             }
@@ -170,7 +171,8 @@ fn a_write_goes_on_when_its_future_is_dropped() {
             poll_once(&mut writing).await;
             drop(writing);
         }
-        // Reused at once if the machine did not hold on to what the kernel still reads.
+        // These would reuse the memory immediately if the runtime did not keep buffers that the kernel is
+        // still reading.
         let _others: Vec<Buffer> = (0..50).map(|_| numbered(255, 16)).collect();
         let mut waited = 0;
         for round in 0..50_u8 {
@@ -212,7 +214,7 @@ fn a_file_keeps_its_length_and_content_when_it_is_renamed_or_removed() {
         disk.sync_dir("t-0").await.unwrap();
         disk.rename("t-0/1.log", "t-0/1.log.deleted").await.unwrap();
         assert_eq!(file.len().await.unwrap(), 8192);
-        // Another file under the old name is not this one.
+        // A new file under the old name is a different file.
         let other = create("t-0/1.log").await;
         assert_eq!((file.len().await.unwrap(), other.len().await.unwrap()), (8192, 0));
         let entries = disk.list("t-0").await.unwrap();

@@ -1,4 +1,5 @@
-//! Starts under limits that real places impose. Each runs in a process of its own, since limits stay.
+//! Tests startup under limits that real environments impose. Each case runs in a child process, since the
+//! limits cannot be undone.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -23,7 +24,7 @@ use super::{Folder, child, disk, kinds};
 fn limits_of_real_places_are_met() {
     let names = [
         "io_uring_is_denied",
-        "a_wait_has_no_deadline",
+        "io_uring_lacks_ext_arg",
         "no_thread_can_be_started",
         "there_is_no_ipv6",
         "there_is_no_ipv4",
@@ -40,7 +41,7 @@ fn limits_of_real_places_are_met() {
     }
 }
 
-/// Runs a machine that writes durably and reads back on every core; what it found.
+/// Runs a runtime that writes durably and reads back on every core. Returns the detected environment.
 fn works(kind: Kind, cores: usize) -> Found {
     let folder = Folder::new();
     let plan = Plan { kind, pin: Pin::Off, ..Plan::new(cores, vec![folder.0.clone()]) };
@@ -66,7 +67,7 @@ fn works(kind: Kind, cores: usize) -> Found {
 }
 
 #[test]
-#[ignore = "run by limits_of_real_places_are_met"]
+#[ignore = "run by runtime_works_under_real_world_limits"]
 fn io_uring_is_denied() {
     let denied = [libc::SYS_io_uring_setup, libc::SYS_io_uring_enter, libc::SYS_io_uring_register];
     refuse(denied.map(|call| (call, Vec::new())), libc::EPERM);
@@ -76,13 +77,13 @@ fn io_uring_is_denied() {
     assert_eq!(found.kind, Kind::Portable);
     assert!(found.complaints()[0].contains("seccomp"));
     let plan = Plan { kind: Kind::Ring, ..Plan::new(1, Vec::new()) };
-    let refused = start(plan, Arc::new(|| unreachable!("it must not start"))).err().unwrap();
+    let refused = start(plan, Arc::new(|| unreachable!("the runtime must not start"))).err().unwrap();
     assert_eq!(refused.kind(), ErrorKind::Unsupported);
     assert!(refused.to_string().contains("--security-opt"), "{refused}");
 }
 
-/// From now on this thread, and those it starts, get an error from some system calls, or from those of their calls that
-/// fit a rule.
+/// Installs a seccomp filter for this thread and those it spawns. The given system calls fail with `errno`:
+/// always, or if they match one of their rules.
 fn refuse<const N: usize>(calls: [(i64, Vec<SeccompRule>); N], errno: i32) {
     let refusal = SeccompAction::Errno(errno as u32);
     let target = std::env::consts::ARCH.try_into().unwrap();
@@ -90,16 +91,16 @@ fn refuse<const N: usize>(calls: [(i64, Vec<SeccompRule>); N], errno: i32) {
     apply_filter(&BpfProgram::try_from(filter).unwrap()).unwrap();
 }
 
-/// Fits calls with a value in the lower half of an argument, as far as a mask looks at it.
+/// Matches calls in which the low 32 bits of an argument, after masking, equal `value`.
 fn with(argument: u8, mask: u64, value: u64) -> Vec<SeccompRule> {
     let operator = SeccompCmpOp::MaskedEq(mask);
     let condition = SeccompCondition::new(argument, SeccompCmpArgLen::Dword, operator, value).unwrap();
     vec![SeccompRule::new(vec![condition]).unwrap()]
 }
 
-/// Linux 5.10.
+/// Simulates Linux 5.10, which lacks `IORING_ENTER_EXT_ARG`.
 #[test]
-#[ignore = "run by limits_of_real_places_are_met"]
+#[ignore = "run by runtime_works_under_real_world_limits"]
 fn a_wait_has_no_deadline() {
     const EXT_ARG: u64 = 8;
     refuse([(libc::SYS_io_uring_enter, with(3, EXT_ARG, EXT_ARG))], libc::EINVAL);
@@ -110,9 +111,9 @@ fn a_wait_has_no_deadline() {
     }
 }
 
-/// Others have used up what the user or the container may have.
+/// Simulates other processes having exhausted the user's or container's thread limit.
 #[test]
-#[ignore = "run by limits_of_real_places_are_met"]
+#[ignore = "run by runtime_works_under_real_world_limits"]
 fn no_thread_can_be_started() {
     let main: Main = Arc::new(|| {
         Box::pin(async {
@@ -137,21 +138,22 @@ fn no_thread_can_be_started() {
 }
 
 #[test]
-#[ignore = "run by limits_of_real_places_are_met"]
+#[ignore = "run by runtime_works_under_real_world_limits"]
 fn there_is_no_ipv6() {
     every_address_is("127.0.0.1", libc::AF_INET6);
 }
 
 #[test]
-#[ignore = "run by limits_of_real_places_are_met"]
+#[ignore = "run by runtime_works_under_real_world_limits"]
 fn there_is_no_ipv4() {
     if std::net::TcpListener::bind("[::1]:0").is_err() {
-        return println!("nor IPv6, on this computer");
+        return println!("skipped: this host has no IPv6 either");
     }
     every_address_is("::1", libc::AF_INET);
 }
 
-/// A listener on every address opens where one family is missing, and can be reached by the other.
+/// Checks that a wildcard listener opens when one address family is missing, and is reachable through the
+/// other.
 fn every_address_is(address: &'static str, missing: i32) {
     refuse([(libc::SYS_socket, with(0, u64::from(u32::MAX), missing as u64))], libc::EAFNOSUPPORT);
     let main: Main = Arc::new(move || {
@@ -168,9 +170,9 @@ fn every_address_is(address: &'static str, missing: i32) {
     }
 }
 
-/// The soft limit is for others; what the hard one grants is shared by files and connections.
+/// The soft limit is raised to the hard limit, which files and connections share.
 #[test]
-#[ignore = "run by limits_of_real_places_are_met"]
+#[ignore = "run by runtime_works_under_real_world_limits"]
 fn few_files_may_be_open() {
     setrlimit(Resource::Nofile, Rlimit { current: Some(64), maximum: Some(400) }).unwrap();
     let main: Main = Arc::new(|| {
@@ -195,7 +197,7 @@ fn few_files_may_be_open() {
     }
 }
 
-/// As an ordinary user has it.
+/// Limits locked memory as for an unprivileged user.
 fn limit_memlock(bytes: u64) {
     let mut sets = capabilities(None).unwrap();
     sets.effective.remove(CapabilitySet::IPC_LOCK);
@@ -205,7 +207,7 @@ fn limit_memlock(bytes: u64) {
 }
 
 #[test]
-#[ignore = "run by limits_of_real_places_are_met"]
+#[ignore = "run by runtime_works_under_real_world_limits"]
 fn little_memory_may_be_locked() {
     limit_memlock(64 << 10);
     if kinds().contains(&Kind::Ring) {
@@ -216,20 +218,21 @@ fn little_memory_may_be_locked() {
 }
 
 #[test]
-#[ignore = "run by limits_of_real_places_are_met"]
+#[ignore = "run by runtime_works_under_real_world_limits"]
 fn just_enough_memory() {
     limit_memlock(512 << 10);
-    // The soft limit is raised by the machine itself.
+    // The runtime raises the soft limit itself.
     setrlimit(Resource::Memlock, Rlimit { current: Some(4096), maximum: Some(512 << 10) }).unwrap();
     let found = works(Kind::Auto, 4);
     assert_eq!(found.memlock.soft, 512 << 10);
-    // Enough for the rings of four cores, unless this user's other processes have some: then the machine says so.
+    // The limit suffices for four cores' rings, unless this user's other processes use some of it; the
+    // runtime then warns.
     let is_explained = || found.complaints()[0].contains("ulimit -l") || kinds() == [Kind::Portable];
     assert!(found.kind == Kind::Ring || is_explained(), "{:?}", found.complaints());
 }
 
 #[test]
-#[ignore = "run by limits_of_real_places_are_met"]
+#[ignore = "run by runtime_works_under_real_world_limits"]
 fn too_few_descriptors_for_the_rings() {
     let rings = |kind| {
         let folder = Folder::new();
@@ -247,7 +250,7 @@ fn too_few_descriptors_for_the_rings() {
 }
 
 #[test]
-#[ignore = "run by limits_of_real_places_are_met"]
+#[ignore = "run by runtime_works_under_real_world_limits"]
 fn one_cpu() {
     let allowed = allowed_cpus().unwrap().cpus;
     let mut set = CpuSet::new();
@@ -258,6 +261,6 @@ fn one_cpu() {
     for kind in kinds() {
         works(kind, 1);
         let crowded = works(kind, 2);
-        assert!(crowded.complaints().iter().any(|complaint| complaint.contains("take turns")));
+        assert!(crowded.complaints().iter().any(|complaint| complaint.contains("compete for CPU time")));
     }
 }

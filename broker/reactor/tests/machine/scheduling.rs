@@ -161,13 +161,13 @@ fn a_background_task_that_breathes_leaves_the_foreground_quick() {
         working.set(false);
         quick.sort_unstable();
         println!("echo p50 {} us, p99 {} us, {} chunks", quick[1000], quick[1980], chunks.get());
-        assert!(chunks.get() > 10, "the background stood still");
-        // A core that looked at its sockets only when a preempt timer fires would need milliseconds.
+        assert!(chunks.get() > 10, "the background task was starved");
+        // A core that polled its sockets only on a preempt timer would take milliseconds.
         assert!(quick[1000] < 1000, "echo took {} us at the median", quick[1000]);
     });
 }
 
-/// Microseconds that each of some echoes on this core took.
+/// Returns the latency of `count` echoes on this core, in microseconds.
 async fn round_trips(count: usize) -> Vec<u64> {
     let listener = host().listen("127.0.0.1:0".parse().unwrap(), 1).unwrap();
     let near = host().connect(listener.local()).await.unwrap();
@@ -195,7 +195,7 @@ async fn round_trips(count: usize) -> Vec<u64> {
 
 #[test]
 fn an_idle_machine_uses_no_cpu() {
-    // In a process of its own: other tests run beside this one.
+    // Use a child process, since other tests run concurrently in this one.
     for kind in kinds() {
         let output = super::child("scheduling::idle_for_a_second", &[("REACTOR_KIND", &format!("{kind:?}"))]);
         assert!(output.status.success(), "{kind:?}: {output:?}");
@@ -203,7 +203,7 @@ fn an_idle_machine_uses_no_cpu() {
 }
 
 #[test]
-#[ignore = "run by an_idle_machine_uses_no_cpu"]
+#[ignore = "run by idle_runtime_uses_no_cpu"]
 fn idle_for_a_second() {
     let kind = match std::env::var("REACTOR_KIND").as_deref() {
         Ok("Portable") => Kind::Portable,
@@ -226,7 +226,7 @@ fn idle_for_a_second() {
     run(kind, 2, Arc::new(main)).unwrap();
 }
 
-/// CPU time this process has used, from the kernel's own count.
+/// The CPU time that this process has used, according to `schedstat`.
 fn cpu_ms() -> u64 {
     let stat = std::fs::read_to_string("/proc/self/schedstat").unwrap();
     let mut total = 0;
@@ -270,7 +270,7 @@ fn a_panic_in_a_task_stops_the_whole_machine() {
     }
 }
 
-/// With `spin` a core without anything to do looks again and again; whoever has something for it need not wake it.
+/// With `spin`, an idle core busy-polls, so senders need not wake it.
 #[test]
 fn a_core_that_spins_is_not_woken() {
     if !kinds().contains(&Kind::Ring) {

@@ -1,4 +1,4 @@
-//! Who leads, and who is in sync, when a broker comes, goes or falls behind.
+//! Leader elections and ISR changes when a broker is fenced, shuts down or falls behind.
 
 use cluster::metadata::topics::LeaderRecovery;
 use cluster::metadata::{MetadataRecord, NO_LEADER, Partition};
@@ -13,7 +13,7 @@ use protocol::messages::{
 use super::Controller;
 
 impl Controller {
-    /// Nothing is heard of a broker: others lead what it led.
+    /// Fences a broker and moves its leaderships to other brokers.
     pub(super) fn fence(&mut self, id: i32) {
         let broker = &self.machine.image().brokers[&id];
         if broker.is_fenced {
@@ -30,7 +30,7 @@ impl Controller {
         self.append(records);
     }
 
-    /// A broker wants to stop.
+    /// Starts a broker's controlled shutdown.
     pub(super) fn let_go(&mut self, id: i32) {
         let broker = &self.machine.image().brokers[&id];
         if !broker.is_in_controlled_shutdown {
@@ -48,7 +48,7 @@ impl Controller {
         }
     }
 
-    /// What changes when a broker is in sync no more, and leads nothing.
+    /// The partition changes that remove a broker from every ISR and leadership.
     fn without(&self, id: i32) -> Vec<MetadataRecord> {
         let image = self.machine.image();
         let mut records = Vec::new();
@@ -68,7 +68,7 @@ impl Controller {
             None => Some(NO_LEADER),
         };
         if isr.is_empty() {
-            // Kafka: the last one stays in sync, or nobody could ever lead again.
+            // Kafka: the last replica stays in the ISR, or no leader could ever be elected again.
             isr = partition.isr.to_vec();
         }
         let is_same = isr == *partition.isr;

@@ -1,4 +1,4 @@
-//! What operators have a controller do: elect other leaders and move replicas; and what they see of partitions.
+//! Operator actions on the controller (elections, reassignments) and queries of partition state.
 
 use cluster::metadata::topics::LeaderRecovery;
 use cluster::metadata::{MetadataRecord, NO_LEADER, Partition, Topic};
@@ -10,7 +10,7 @@ use super::Controller;
 use crate::users::USERS;
 
 impl Controller {
-    /// Any replica in sync may lead at any moment, also the one that does: in a new epoch.
+    /// Elects a random ISR member for each partition, in a new epoch. This may be the current leader.
     pub(crate) fn elect_anybody(&mut self) {
         self.change_each(|this, partition| {
             let candidates: Vec<i32> = this.candidates(partition).collect();
@@ -19,7 +19,7 @@ impl Controller {
         });
     }
 
-    /// A broker loses its replicas, where two others are in sync.
+    /// Removes a broker's replicas from the partitions that have two other in-sync replicas.
     pub(crate) fn take_replicas(&mut self, broker: i32) {
         self.change_each(|this, partition| {
             let others: Vec<i32> = this.candidates(partition).filter(|id| *id != broker).collect();
@@ -34,8 +34,9 @@ impl Controller {
         self.removals.insert(broker, self.end_offset - 1);
     }
 
-    /// Every broker gets back the replicas that were taken from it. Kafka: a broker that has missed both changes cannot
-    /// know that its compacted replicas lack tombstones, so an operator waits until it has applied the first.
+    /// Gives every broker back the replicas that were removed from it. Kafka: a broker that has missed both
+    /// changes cannot know that its compacted replicas lack tombstones, so an operator waits until it has
+    /// applied the first.
     pub(crate) fn give_replicas(&mut self) {
         let has_applied_removal = |this: &Self, id: i32| {
             let applied = this.sessions.get(&id).map_or(-1, |session| session.metadata_offset);
@@ -51,7 +52,7 @@ impl Controller {
         });
     }
 
-    /// Where a partition of these topics has no leader, a replica outside the ISR leads.
+    /// Elects a replica outside the ISR for each leaderless partition of these topics.
     pub(crate) fn elect_uncleanly(&mut self, topics: &[&str]) {
         for name in topics {
             let end_offset = self.end_offset;
@@ -77,18 +78,19 @@ impl Controller {
         self.unclean_epochs.get(topic).copied().unwrap_or(0)
     }
 
-    /// The broker is in no ISR, and its last fetches cannot put it into one: whatever it has stored, others have too.
+    /// Whether the broker's data can be lost safely: it is in no ISR, and its last fetches cannot put it into
+    /// one.
     pub(crate) fn is_dispensable(&self, broker: i32) -> bool {
         !self.image().brokers[&broker].is_active()
             && self.partitions().all(|(_, partition)| !partition.isr.contains(&broker))
     }
 
-    /// As their directories are named.
+    /// The directory names of all partitions.
     pub(crate) fn partition_names(&self) -> Vec<String> {
         self.partitions().map(|(topic, partition)| folder_name(&topic.name, partition.index)).collect()
     }
 
-    /// Of the topic's first partition.
+    /// The leader of the topic's first partition.
     pub(crate) fn leader_of(&self, topic: &str) -> i32 {
         self.image().topics.by_name(topic).map_or(NO_LEADER, |topic| topic.partitions()[0].leader)
     }
@@ -98,20 +100,20 @@ impl Controller {
         found.map(|(_, partition)| partition.replicas.to_vec()).unwrap_or_default()
     }
 
-    /// A partition that some broker has no replica of.
+    /// Describes a partition that is not replicated to every broker, if there is one.
     pub(crate) fn missing_replica(&self) -> Option<String> {
         let (topic, it) = self.partitions().find(|(_, it)| it.replicas.len() < self.image().brokers.len())?;
         Some(format!("{}-{} has only the replicas {:?}", topic.name, it.index, &*it.replicas))
     }
 
-    /// A partition that has no leader, or a replica that could not lead it.
+    /// Describes a partition that has no leader or has a replica that is not electable, if there is one.
     pub(crate) fn replica_out_of_sync(&self) -> Option<String> {
         self.partitions().find_map(|(topic, it)| {
             let ready: Vec<i32> = self.candidates(it).collect();
             let is_whole = it.leader != NO_LEADER && ready.len() == it.replicas.len();
             (!is_whole || it.recovery != LeaderRecovery::Recovered).then(|| {
                 let (name, leader, recovery) = (folder_name(&topic.name, it.index), it.leader, it.recovery);
-                format!("not every replica of {name} comes in sync: {ready:?}, leader {leader}, {recovery:?}")
+                format!("not every replica of {name} joined the ISR: {ready:?}, leader {leader}, {recovery:?}")
             })
         })
     }
@@ -120,7 +122,7 @@ impl Controller {
         self.image().topics.iter().flat_map(|topic| topic.partitions().iter().map(move |it| (topic, it)))
     }
 
-    /// Those who may lead, the preferred one first.
+    /// The electable replicas, the preferred leader first.
     pub(super) fn candidates(&self, partition: &Partition) -> impl Iterator<Item = i32> {
         partition
             .replicas

@@ -1,4 +1,4 @@
-//! How brokers reach the controller.
+//! The controller's listener and request handlers.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -29,7 +29,7 @@ use storage::disk::Class;
 use super::{ADDRESS, Controller, NODE_ID};
 use crate::client::within;
 
-/// What is asked of a controller here.
+/// The APIs that the simulated controller serves.
 const SERVED: &[ApiKey] = &[
     ApiKey::ApiVersions,
     ApiKey::Fetch,
@@ -46,20 +46,20 @@ const SERVED: &[ApiKey] = &[
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 
 pub(super) async fn serve(controller: Rc<RefCell<Controller>>) {
-    let listener = host().listen(ADDRESS, 100).expect("nobody else is there");
+    let listener = host().listen(ADDRESS, 100).expect("the controller's address is free");
     loop {
         let Ok(socket) = listener.accept().await else { return };
-        let conn = host().adopt(socket).expect("it came from here");
+        let conn = host().adopt(socket).expect("the socket is a simulated one");
         let controller = controller.clone();
         let answering = async move {
-            // A broker that is gone, or cut off, comes back.
+            // Errors are ignored: a broker that crashed or was partitioned reconnects.
             let _ = answer_all(&controller, &*conn).await;
         };
         host().spawn(Class::Append, Box::pin(answering));
     }
 }
 
-/// Fences brokers of which nothing is heard.
+/// Fences brokers whose session has expired.
 pub(super) async fn watch_sessions(controller: Rc<RefCell<Controller>>) {
     loop {
         host().sleep(Duration::from_millis(500)).await;
@@ -77,7 +77,7 @@ async fn answer_all(controller: &Rc<RefCell<Controller>>, conn: &dyn Conn) -> io
     let mut heard = BytesMut::new();
     loop {
         while let Some(prefix) = heard.first_chunk::<LENGTH_BYTES>() {
-            let bytes = frame_len(*prefix, REQUEST_BYTES_MAX).expect("brokers ask for little");
+            let bytes = frame_len(*prefix, REQUEST_BYTES_MAX).expect("the request is within the size limit");
             if heard.len() < LENGTH_BYTES + bytes {
                 break;
             }
@@ -93,7 +93,7 @@ async fn answer_all(controller: &Rc<RefCell<Controller>>, conn: &dyn Conn) -> io
 
 async fn answer(controller: &Rc<RefCell<Controller>>, request: &[u8]) -> Bytes {
     let mut body = Reader::new(request);
-    let head = RequestHead::decode(&mut body).expect("brokers ask properly");
+    let head = RequestHead::decode(&mut body).expect("a valid request header");
     match head.key {
         ApiKey::Fetch => {
             let request = read::<FetchRequest>(&mut body, head.version);
@@ -144,7 +144,7 @@ fn decide(controller: &mut Controller, head: &RequestHead<'_>, body: &mut Reader
                 other => unreachable!("{other:?}"),
             }
         }
-        other => panic!("the controller is asked for {}", other.name()),
+        other => panic!("the controller received an unsupported request: {}", other.name()),
     }
 }
 
@@ -162,7 +162,7 @@ impl Controller {
             return PartitionData { snapshot_id, ..empty };
         }
         let new = self.batches.iter().filter(|batch| batch.end_offset > requested.fetch_offset);
-        // Kafka: the first batch is whole, and a response may end anywhere behind it.
+        // Kafka: the first batch is complete, and a response may end anywhere after it.
         let bytes_max =
             new.clone().next().map_or(0, |first| first.bytes.len()) + host().random() as usize % 4000;
         let records: Vec<u8> = new.flat_map(|batch| batch.bytes.iter().copied()).take(bytes_max).collect();
@@ -173,7 +173,7 @@ impl Controller {
         let &AllocateProducerIdsRequest { broker_id, broker_epoch } = request;
         let command = AllocateProducerIds { broker_id, broker_epoch };
         let Reply::AllocateProducerIds(given) = self.decide(Command::AllocateProducerIds(command)) else {
-            unreachable!("a reply to the command")
+            unreachable!("the reply matches the command")
         };
         match given {
             Ok(ids) => AllocateProducerIdsResponse {
@@ -189,7 +189,7 @@ impl Controller {
     }
 }
 
-/// What a broker does not have of the metadata, as soon as there is something.
+/// Serves a metadata fetch, waiting until there are new records or `max_wait_ms` has passed.
 async fn fetch(controller: &RefCell<Controller>, request: &FetchRequest) -> FetchResponse {
     let asked = &request.topics[0].partitions[0];
     let grown = poll_fn(|context| {
@@ -201,7 +201,7 @@ async fn fetch(controller: &RefCell<Controller>, request: &FetchRequest) -> Fetc
         controller.waiting.push(context.waker().clone());
         Poll::Pending
     });
-    // That there is nothing new is an answer, too.
+    // A timeout is not an error: it yields an empty response.
     let _ = within(Duration::from_millis(request.max_wait_ms.unsigned_abs().into()), grown).await;
     let partition = controller.borrow().read_log(asked);
     let endpoint = NodeEndpoint {
@@ -234,5 +234,5 @@ fn read<M: Message>(body: &mut Reader<'_>, version: i16) -> M {
 }
 
 fn framed<M: Message>(head: &RequestHead<'_>, answer: &M) -> Bytes {
-    response_frame(head.key, head.version, head.correlation_id, answer).expect("an answer that can be said")
+    response_frame(head.key, head.version, head.correlation_id, answer).expect("the response can be encoded")
 }

@@ -1,4 +1,5 @@
-//! The controller's snapshot: the log before it is deleted, so a broker that is further behind has to fetch it.
+//! The controller's snapshot: the log before it is deleted, so a broker that is further behind has to fetch
+//! it.
 
 use bytes::Bytes;
 use cluster::metadata::control::{ControlRecord, Quorum, foot_of_snapshot, head_of_snapshot};
@@ -39,7 +40,7 @@ impl Controller {
         self.batches.clear();
     }
 
-    /// A piece of any size.
+    /// Returns a chunk of the snapshot, of random size.
     pub(super) fn fetch_snapshot(&self, request: &FetchSnapshotRequest) -> FetchSnapshotResponse {
         let topic = &request.topics[0];
         let requested = &topic.partitions[0];

@@ -1,4 +1,5 @@
-//! Stories that chance would seldom tell, and how long a broker lets somebody wait: in virtual time, which a busy machine does not stretch.
+//! Scenarios that random faults would rarely produce, and timeout tests. These run in virtual time, so a busy
+//! host cannot affect them.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::delete_topics_request::DeleteTopicState;
@@ -20,10 +21,10 @@ use crate::consumer::fetch_request;
 use crate::producer::produce_request;
 
 const WAIT_MS: i32 = 5000;
-/// What the network may add.
+/// The latency that the network may add.
 const SLACK_MS: i32 = 100;
 
-/// Two clients of a broker whose topic has a partition on each of two cores.
+/// Runs a scenario with two clients of a broker whose topic has a partition on each of two cores.
 fn check(story: impl AsyncFnOnce(&mut Client, &mut Client) + Copy + 'static) {
     for seed in 0..20 {
         let mut run = Run::new(World::new(seed, false));
@@ -32,7 +33,7 @@ fn check(story: impl AsyncFnOnce(&mut Client, &mut Client) + Copy + 'static) {
         run.node.disk_us_max = 0;
         run.node.start(2);
         run.clients.create_topics(address, 1, &[]);
-        run.clients.wait_for("the story's end", async move {
+        run.clients.wait_for("the scenario to finish", async move {
             let connect =
                 async || Client::connect_to_coordinator(&[address], Coordinated::Transaction, "t").await;
             story(&mut until_done(connect).await, &mut until_done(connect).await).await;
@@ -40,7 +41,7 @@ fn check(story: impl AsyncFnOnce(&mut Client, &mut Client) + Copy + 'static) {
     }
 }
 
-/// Fetches. After one second something happens; the answer has to come after `due_ms`.
+/// Sends a fetch, runs `meanwhile` one second later, and checks that the response arrives after `due_ms`.
 async fn answered(
     client: &mut Client,
     (version, request): (i16, &FetchRequest),
@@ -94,7 +95,7 @@ fn who_waits_for_committed_records_is_not_woken_by_others() {
             isolation_level,
             ..fetch_request((TOPIC, 0), offset, WAIT_MS)
         };
-        // Where no transaction is open whatever comes can be read.
+        // With no open transaction, new records are readable at once.
         assert!(has_records(&answered(consumer, (12, &from(0, 1)), produce(producer, plain()), 1000).await));
         let transactional_id = Some("t".to_owned());
         let request =
@@ -195,7 +196,7 @@ fn an_abort_that_meets_a_full_disk_is_completed_when_there_is_space() {
         });
         run.node.disk.fail(Fault::on(Operation::Write).errno(ENOSPC).sticky());
         for _ in 0..20 {
-            assert!(run.clients.wait_for("a refusal", async move { init().await }).is_err());
+            assert!(run.clients.wait_for("an error response", async move { init().await }).is_err());
         }
         run.node.disk.heal();
         run.clients.wait_for("the abort", until_done(init));

@@ -1,4 +1,4 @@
-//! What happens to a cluster at random: failures, and what operators do.
+//! Random events in a cluster: failures and operator actions.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ impl Run {
         let at = self.random.below(self.nodes.len() as u64) as usize;
         let crash = if self.random.one_in(2) { Crash::Killed } else { Crash::PowerCut };
         match self.random.below(31) {
-            0..3 => self.operate("other replicas lead", Controller::elect_anybody),
+            0..3 => self.operate("random leaders are elected", Controller::elect_anybody),
             3..7 => self.nodes[at].crash(crash),
             7 => {
                 let timeout = Duration::from_secs(self.random.below(40));
@@ -30,7 +30,7 @@ impl Run {
             9..13 => self.cut_somewhere(at),
             13 => {
                 let address = self.nodes[at].address.ip();
-                self.world.tell(format_args!("all connections of {address} break"));
+                self.world.tell(format_args!("all connections of {address} are reset"));
                 self.world.break_connections(address);
             }
             14 => self.fill_disk(at),
@@ -38,8 +38,8 @@ impl Run {
                 let offset_ms = self.random.below(7_200_000) as i64 - 3_600_000;
                 self.nodes[at].set_clock_offset_ms(offset_ms);
             }
-            16 => self.operate("replicas are taken away", |it| it.take_replicas(at as i32 + 1)),
-            17 => self.operate("replicas are given back", Controller::give_replicas),
+            16 => self.operate("replicas are removed", |it| it.take_replicas(at as i32 + 1)),
+            17 => self.operate("replicas are restored", Controller::give_replicas),
             18..20 => self.elect_in_haste(),
             20 => self.reassign_while_down(at),
             21..23 => self.lose_files(at),
@@ -57,10 +57,10 @@ impl Run {
         }
     }
 
-    /// Faster than brokers hear of it, and than answers come to what they asked before.
+    /// Elects leaders faster than brokers learn of it, and while their earlier requests are still in flight.
     fn elect_in_haste(&mut self) {
         for _ in 0..5 {
-            self.operate("other replicas lead", Controller::elect_anybody);
+            self.operate("random leaders are elected", Controller::elect_anybody);
             self.world.run_steps(self.random.below(400));
         }
     }
@@ -71,7 +71,7 @@ impl Run {
         let Ok(at) = usize::try_from(leader - 1) else { return };
         self.world.tell(format_args!("the fsyncs of broker {leader} hang"));
         self.nodes[at].sync_delay.set(FENCING);
-        // The first may be in a write that the crash completes; the second waits behind it.
+        // The first probe may be in a write that the crash completes; the second is queued behind it.
         let probes = [0, 1].map(|_| Value { producer: 0, number: self.random.any() as u32 }.to_bytes());
         for probe in &probes {
             self.clients.send_unacknowledged(self.nodes[at].address, EVENTS, probe.clone());
@@ -87,7 +87,7 @@ impl Run {
         self.world.run_for(Duration::from_millis(self.random.below(6000)));
     }
 
-    /// Between a broker and somebody else, one way or both ways.
+    /// Partitions a broker from another host, in one direction or both.
     fn cut_somewhere(&mut self, at: usize) {
         let broker = self.nodes[at].address.ip();
         let others = [
@@ -98,7 +98,7 @@ impl Run {
         ];
         let other = others[self.random.below(4) as usize];
         let ways = self.random.below(3);
-        self.world.tell(format_args!("{broker} is cut off from {other}, in {ways}"));
+        self.world.tell(format_args!("{broker} is partitioned from {other} (mode {ways}: 0 inbound, 1 outbound, 2 both)"));
         if ways != 0 {
             self.world.cut(broker, other);
         }
@@ -107,10 +107,10 @@ impl Run {
         }
     }
 
-    /// Sometimes for long enough that the broker has to act.
+    /// Fills a broker's disk, sometimes for long enough that the broker has to react.
     fn fill_disk(&mut self, at: usize) {
         self.world.tell(format_args!("the disk of broker {} is full", at + 1));
-        // A size of zero is one that the broker takes for unknown: it learns of the shortage only from failed writes.
+        // The broker treats a size of zero as unknown, so it notices the full disk only when writes fail.
         self.nodes[at].disk.set_capacity([0, 4096, 4096][self.random.below(3) as usize]);
         if self.random.one_in(3) {
             self.world.run_for(Duration::from_millis(self.random.below(10_000)));
@@ -120,12 +120,13 @@ impl Run {
     /// The broker finds directories of replicas that it no longer has, and gets the replicas back later.
     fn reassign_while_down(&mut self, at: usize) {
         self.end_broker(at);
-        self.operate("replicas are taken away", |it| it.take_replicas(at as i32 + 1));
+        self.operate("replicas are removed", |it| it.take_replicas(at as i32 + 1));
         self.start(at);
         self.world.run_for(Duration::from_millis(self.random.below(10_000)));
     }
 
-    /// An operator replaces the disk or removes one directory, once the other brokers have everything that is on it.
+    /// An operator replaces the disk or removes one directory, once the other brokers have everything that is
+    /// on it.
     fn lose_files(&mut self, at: usize) {
         self.end_broker(at);
         let id = at as i32 + 1;
@@ -143,7 +144,8 @@ impl Run {
         }
     }
 
-    /// A broker falls behind, the others go down, and it is elected. Only for topics whose checks allow for the loss.
+    /// A broker falls behind, the others go down, and it is elected. Only for topics whose checks allow for
+    /// the loss.
     fn elect_uncleanly(&mut self, at: usize) {
         self.start_all();
         self.nodes[at].crash(Crash::Killed);
@@ -155,7 +157,7 @@ impl Run {
         self.world.run_for(Duration::from_millis(self.random.below(3000)));
     }
 
-    /// By SIGTERM or by a kill.
+    /// Stops a broker by SIGTERM or SIGKILL.
     fn end_broker(&mut self, at: usize) {
         if self.random.one_in(2) {
             self.nodes[at].stop(FENCING);
@@ -163,15 +165,16 @@ impl Run {
         self.nodes[at].crash(Crash::Killed);
     }
 
-    /// It stays down until [`Self::heal`].
+    /// Kills the controller. It stays down until [`Self::heal`].
     pub(super) fn stop_controller(&mut self) {
         if let Some(process) = self.controller_process.take() {
-            self.world.tell(format_args!("the controller is gone"));
+            self.world.tell(format_args!("the controller is killed"));
             process.kill(if self.random.one_in(2) { Ends::Closed } else { Ends::Silent });
         }
     }
 
-    /// Maybe for as long as a session lasts, and for some steps, so that what comes next comes in the midst of something.
+    /// Runs for a random number of steps, and sometimes for up to a session timeout or so, so that the next
+    /// fault interrupts work in progress.
     fn go_on(&mut self) {
         if self.random.one_in(3) {
             self.world.run_for(Duration::from_millis(self.random.below(5000)));
@@ -183,7 +186,7 @@ impl Run {
         self.world.heal_network();
         self.nodes.iter().for_each(|node| node.disk.set_capacity(DISK_BYTES));
         if self.controller_process.is_none() {
-            self.world.tell(format_args!("the controller is back"));
+            self.world.tell(format_args!("the controller restarts"));
             self.controller_process = Some(Controller::restart(&self.controller, &self.world));
         }
     }

@@ -1,5 +1,6 @@
-//! What has to come about within a bounded time once faults stop: clients finish, every request is answered, every
-//! replica is in sync and byte-equal, every transaction has ended, and nothing deleted is back.
+//! Liveness checks. Within a bounded time after faults stop: clients finish, every request gets a response,
+//! every replica is in the ISR and byte-identical, every transaction is complete, and no deleted record
+//! reappears.
 
 use std::time::Duration;
 
@@ -11,17 +12,17 @@ use crate::node::{Crash, Node};
 use crate::stored_log::{Cleanup, SEGMENT_WRITE_DELAY, StoredLog};
 use crate::users::USERS;
 
-/// For each condition. Long enough for sessions, backoffs and TCP retransmissions to end.
+/// The timeout for each condition. Long enough for sessions, backoffs and TCP retransmissions to expire.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Run {
-    /// Ends all faults and checks everything, then once more after all brokers have crashed.
+    /// Clears all faults and checks everything, then checks again after all brokers have crashed.
     pub(super) fn end(&mut self) {
         self.heal();
-        // One that was told to stop would be gone in the midst of the checks.
+        // A broker that is shutting down would exit in the middle of the checks.
         self.nodes.iter_mut().filter(|node| node.is_stopping).for_each(|node| node.crash(Crash::Killed));
         self.clients.finish();
-        self.world.tell(format_args!("all is well again"));
+        self.world.tell(format_args!("all faults are cleared"));
         self.eventually(|run| {
             run.start_all();
             run.operate_quietly(Controller::give_replicas);
@@ -31,7 +32,7 @@ impl Run {
         self.check();
         self.eventually(|run| {
             let broker = run.world.network().unanswered(run.clients.process.number)?;
-            Some(format!("a request to {broker} is never answered"))
+            Some(format!("a request to {broker} never got a response"))
         });
         let crash = if self.random.one_in(2) { Crash::Killed } else { Crash::PowerCut };
         self.nodes.iter_mut().for_each(|node| node.crash(crash));
@@ -48,7 +49,7 @@ impl Run {
         // Until then the segments of all replicas may lack the same records.
         self.world.run_for(SEGMENT_WRITE_DELAY);
         self.eventually(|run| run.difference_between_replicas());
-        // A transaction that has not ended stops these readers.
+        // An open transaction blocks these consumers.
         self.nodes.iter().for_each(|node| self.clients.check(node.address));
         let unclean_epoch = |topic| self.controller.borrow().unclean_epoch(topic);
         self.clients.check_events(unclean_epoch(EVENTS));
@@ -56,7 +57,7 @@ impl Run {
         self.clients.check_users(end_offset, unclean_epoch(USERS));
     }
 
-    /// Runs until there is no problem left.
+    /// Runs the simulation until `problem` returns `None`. Fails after [`RECOVERY_TIMEOUT`].
     fn eventually(&mut self, mut problem: impl FnMut(&mut Self) -> Option<String>) {
         let until_ns = self.world.now_ns() + RECOVERY_TIMEOUT.as_nanos() as u64;
         while let Some(problem) = problem(self) {
@@ -65,12 +66,12 @@ impl Run {
         }
     }
 
-    /// Every broker lets clients in.
+    /// Waits until every broker accepts clients.
     pub(super) fn wait_for_all(&mut self) {
         self.eventually(|run| {
             run.start_all();
             let at = run.nodes.iter().position(|node| !Node::is_open(node))?;
-            Some(format!("broker {} does not come back", at + 1))
+            Some(format!("broker {} did not become ready", at + 1))
         });
     }
 

@@ -1,4 +1,4 @@
-//! Stories that chance would seldom tell.
+//! Cluster scenarios that random faults would rarely produce.
 
 mod controller_requests;
 mod coordinators;
@@ -30,12 +30,12 @@ use crate::consumer::fetch_request;
 use crate::node::Crash;
 use crate::producer::produce_request;
 
-/// Long enough for sessions to end and brokers to come back.
+/// Long enough for sessions to expire and brokers to restart.
 const TIMEOUT: Duration = Duration::from_secs(300);
 const FIRST_SEGMENT: &str = "orders-0/00000000000000000000.log";
 
 impl Run {
-    /// All are in sync, and the first broker leads.
+    /// A cluster in which all replicas are in the ISR and the first broker leads.
     fn whole(seed: u64, settings: &[(&str, &str)]) -> Self {
         let mut run = Self::new(World::new(seed, false));
         run.start_all();
@@ -61,7 +61,7 @@ impl Run {
         })
     }
 
-    /// A record of so many bytes, always with the same key.
+    /// Produces a record of the given size, always with the same key.
     fn produce(&self, bytes: usize, acks: i16) -> ErrorCode {
         let mut batch = BatchBuilder::new(BatchHeader::default());
         batch.append(-1, Some(b"key"), Some(&vec![b'.'; bytes]), &[]).unwrap();
@@ -70,7 +70,7 @@ impl Run {
         ErrorCode(answer.responses[0].partition_responses[0].error_code)
     }
 
-    /// How many bytes a consumer gets from the beginning.
+    /// Returns the number of bytes that a fetch from offset 0 gets.
     fn fetch(&self, at: usize) -> Result<usize, ErrorCode> {
         let answer: FetchResponse = self.ask(at, 12, fetch_request((TOPIC, 0), 0, 0));
         let found = &answer.responses[0].partitions[0];
@@ -80,13 +80,14 @@ impl Run {
         }
     }
 
-    /// Who is in sync stays so, for all that the brokers know.
+    /// Drops all packets from the controller, so that the brokers see no further ISR change.
     fn silence_controller(&self) {
         self.nodes.iter().for_each(|node| self.world.cut(controller::ADDRESS.ip(), node.address.ip()));
     }
 }
 
-/// What had no room came again with each fetch, and was applied as often when there was room.
+/// Regression test: metadata that did not fit on the disk was fetched repeatedly, and then applied once per
+/// fetch.
 #[test]
 fn a_member_without_room_applies_the_metadata_once() {
     let mut run = Run::whole(1, &[("min.insync.replicas", "2")]);
@@ -137,7 +138,7 @@ fn damage_that_a_reader_meets_is_repaired_wherever_the_broker_dies() {
     }
 }
 
-/// Kafka: with eligible leader replicas the last one in sync leaves the set, too.
+/// Kafka: with eligible leader replicas, even the last replica leaves the ISR.
 #[test]
 fn the_only_copy_that_has_everything_is_not_made_anew() {
     let mut run = Run::whole(1, &[]);
@@ -149,7 +150,7 @@ fn the_only_copy_that_has_everything_is_not_made_anew() {
     run.nodes[0].disk.heal();
     let (isr, eligible_leader_replicas) = (Some(Vec::new()), Some(vec![1]));
     let change = PartitionChangeRecord { isr, eligible_leader_replicas, leader: -1, ..Default::default() };
-    run.operate("nobody is in sync", |it| it.change_each(|_, _| Some(change.clone())));
+    run.operate("the ISR becomes empty", |it| it.change_each(|_, _| Some(change.clone())));
     run.world.run_for(Duration::from_secs(10));
     assert!(run.nodes[0].disk.contents(FIRST_SEGMENT).is_some());
 }
@@ -171,7 +172,7 @@ fn records_are_deleted_on_every_replica_when_that_is_acknowledged() {
     assert_eq!(delete(2), (ErrorCode::REQUEST_TIMED_OUT, 1));
 }
 
-/// The newer value may be cut off after an election; then the key would have none.
+/// The newer value may be truncated after an election, which would leave the key without a value.
 #[test]
 fn a_value_is_not_compacted_away_for_one_that_others_lack() {
     let mut run = Run::whole(1, &[("cleanup.policy", "compact"), ("segment.bytes", "1048576")]);
@@ -187,7 +188,7 @@ fn a_value_is_not_compacted_away_for_one_that_others_lack() {
 #[test]
 fn a_new_replica_is_copied_at_the_rate_that_either_side_is_held_to() {
     for (seed, side) in (0..6).zip(["leader", "follower"].into_iter().cycle()) {
-        // The records have no timestamps: retention would delete them while they are copied.
+        // The records have no timestamps, so retention would delete them during replication.
         let run = Run::whole(
             seed,
             &[(&format!("{side}.replication.throttled.replicas"), "*"), ("retention.ms", "-1")],
@@ -199,7 +200,7 @@ fn a_new_replica_is_copied_at_the_rate_that_either_side_is_held_to() {
             value: Some("1000000".to_owned()),
         });
         run.operate("a throttle is set", |it| it.append(vec![rate]));
-        run.operate("replicas are taken away", |it| it.take_replicas(3));
+        run.operate("replicas are removed", |it| it.take_replicas(3));
         run.elect(1);
         let seconds = |work: &dyn Fn()| {
             let began_ns = run.world.now_ns();
@@ -208,15 +209,15 @@ fn a_new_replica_is_copied_at_the_rate_that_either_side_is_held_to() {
         };
         let in_sync =
             seconds(&|| (0..100).for_each(|_| assert_eq!(run.produce(200_000, -1), ErrorCode::NONE)));
-        assert!(in_sync < 12, "{side}: those in sync are held up for {in_sync} s");
-        run.operate("replicas are given back", Controller::give_replicas);
+        assert!(in_sync < 12, "{side}: in-sync replicas were throttled for {in_sync} s");
+        run.operate("replicas are restored", Controller::give_replicas);
         let anew = seconds(&|| run.wait_until_whole());
         assert!((17..26).contains(&anew), "{side}: 20 MB in {anew} s");
     }
 }
 
-/// Kafka: its coordinator tries again after NOT_LEADER_OR_FOLLOWER, and gives up after what says that it is late. Of other errors it
-/// knows nothing, and the transaction hangs.
+/// Kafka: its coordinator retries after NOT_LEADER_OR_FOLLOWER and gives up after a fencing error. It does
+/// not handle other errors, and the transaction hangs.
 #[test]
 fn the_end_of_a_transaction_is_refused_in_words_that_coordinators_know() {
     let mut run = Run::whole(1, &[]);

@@ -6,7 +6,7 @@ use storage::log::Flushed;
 use super::*;
 use crate::metrics::{Metrics, Value};
 
-/// A family's kind, and its samples by name and labels.
+/// A parsed metric family with its samples: name suffix, labels and value.
 #[derive(Debug, Default)]
 struct Family {
     kind: String,
@@ -15,9 +15,9 @@ struct Family {
     samples: Vec<(String, BTreeMap<String, String>, f64)>,
 }
 
-/// Reads the text as the OpenMetrics 1.0 specification demands, and fails where it does not obey.
+/// Parses the text, and panics on any violation of the OpenMetrics 1.0 specification.
 fn parse(text: &str) -> BTreeMap<String, Family> {
-    assert!(text.ends_with("\n# EOF\n"), "ends with its end");
+    assert!(text.ends_with("\n# EOF\n"), "the text must end with the EOF line");
     let mut families: BTreeMap<String, Family> = BTreeMap::new();
     let mut current = String::new();
     let mut series = BTreeSet::new();
@@ -27,7 +27,7 @@ fn parse(text: &str) -> BTreeMap<String, Family> {
             let (word, name, rest) =
                 (words.next().unwrap(), words.next().unwrap(), words.next().unwrap_or_default());
             if word == "TYPE" {
-                assert!(!families.contains_key(name), "{name} begins twice");
+                assert!(!families.contains_key(name), "{name} is declared twice");
                 let is_counter = rest == "counter";
                 assert!(
                     !is_counter || !name.ends_with("_total"),
@@ -36,9 +36,9 @@ fn parse(text: &str) -> BTreeMap<String, Family> {
                 name.clone_into(&mut current);
                 families.entry(current.clone()).or_default().kind = rest.to_owned();
             }
-            assert_eq!(name, current, "a family's lines are together");
+            assert_eq!(name, current, "a family's lines must be contiguous");
             let family = families.get_mut(name).unwrap();
-            assert!(family.samples.is_empty(), "what is said of {name} comes before its samples");
+            assert!(family.samples.is_empty(), "the metadata of {name} must precede its samples");
             match word {
                 "TYPE" => assert!(["counter", "gauge", "histogram"].contains(&rest), "{line}"),
                 "UNIT" => {
@@ -51,9 +51,9 @@ fn parse(text: &str) -> BTreeMap<String, Family> {
             continue;
         }
         let (name, labels, value) = sample(line);
-        assert!(series.insert((name.clone(), labels.clone())), "{line} is there twice");
-        let family = families.get_mut(&current).expect("a family begins with its type");
-        let suffix = name.strip_prefix(&current).unwrap_or_else(|| panic!("{line} is not of {current}"));
+        assert!(series.insert((name.clone(), labels.clone())), "duplicate series: {line}");
+        let family = families.get_mut(&current).expect("a family starts with its TYPE line");
+        let suffix = name.strip_prefix(&current).unwrap_or_else(|| panic!("{line} does not belong to family {current}"));
         let suffixes: &[&str] = match family.kind.as_str() {
             "counter" => &["_total"],
             "gauge" => &[""],
@@ -91,7 +91,7 @@ fn sample(line: &str) -> (String, BTreeMap<String, String>, f64) {
     (name.to_owned(), labels, value)
 }
 
-/// Bounds grow, counts do not fall, the last bucket holds all.
+/// Checks that bounds increase, counts never decrease and the last bucket holds every sample.
 fn check_histogram(family: &Family) {
     let mut at = 0;
     let samples = &family.samples;
@@ -112,7 +112,7 @@ fn check_histogram(family: &Family) {
             (bound, count) = (next, *value);
             at += 1;
         }
-        assert_eq!(bound, f64::INFINITY, "there is a bucket for all");
+        assert_eq!(bound, f64::INFINITY, "the last bucket must be +Inf");
         assert_eq!((samples[at].0.as_str(), samples[at].2), ("_count", count));
         assert_eq!(samples[at + 1].0, "_sum");
         assert_eq!((&samples[at].1, &samples[at + 1].1), (&labels, &labels));
@@ -120,7 +120,7 @@ fn check_histogram(family: &Family) {
     }
 }
 
-/// A core that has seen requests that exist, and some that do not.
+/// The snapshot of a core that has seen requests with known and unknown API keys.
 fn busy() -> Snapshot {
     let metrics = Metrics::default();
     for key in [0, 1, 1, 18, -7, 9999, 32_000] {
@@ -179,7 +179,7 @@ fn the_text_is_open_metrics_to_the_letter() {
     let place = [("group", "a \\\"g\\\""), ("topic", "t"), ("partition", "0")];
     assert_eq!(of("millstream_group_lag", "", &place), 3.0);
     assert_eq!(of("millstream_group_committed_offset", "", &place), 7.0);
-    assert_eq!(families["millstream_group_lag"].samples.len(), 1, "nobody knows the other's end");
+    assert_eq!(families["millstream_group_lag"].samples.len(), 1, "no lag without an end offset");
     let mut samples = families.values().flat_map(|family| &family.samples);
     assert!(samples.all(|(_, labels, _)| labels.get("core").is_none_or(|core| core != "1")));
 }

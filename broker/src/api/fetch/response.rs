@@ -14,7 +14,7 @@ use crate::partition::read::Found;
 use crate::shard::Shard;
 use crate::shard::reads::members::Members;
 
-/// No partitions: the session cannot serve the request, or the client has to wait.
+/// A response without partitions, for a session error or a throttled client.
 pub(super) fn empty(
     shard: &Shard,
     header: &Header,
@@ -30,7 +30,8 @@ pub(super) fn empty(
     written.map_or_else(|error| header.unanswerable(&error), |()| Reply::Now(Response { parts }))
 }
 
-/// The request makes no sense: an error for all of it, and before version 13 for each partition as it was asked.
+/// The response to an invalid request: a top-level error and, before version 13, the same error for each
+/// requested partition.
 pub(super) fn refused_whole(shard: &Shard, header: &Header, asked: &FetchRequestView<'_>) -> Reply {
     let error = ErrorCode::UNKNOWN_SERVER_ERROR;
     let mut writer = shard.fetch_writer.borrow_mut();
@@ -51,7 +52,8 @@ pub(super) fn refused_whole(shard: &Shard, header: &Header, asked: &FetchRequest
     write().map_or_else(|error| header.unanswerable(&error), |parts| Reply::Now(Response { parts }))
 }
 
-/// A `caller` is told where to find the leaders of what is not led here; Kafka tells consumers only.
+/// A response with the partitions' data. If `caller` is set, it includes the endpoints of other brokers that
+/// lead requested partitions; Kafka sends those only to consumers.
 pub(super) fn partitions(
     shard: &Shard,
     caller: Option<&Caller>,
@@ -100,7 +102,7 @@ fn write(
     Ok(parts)
 }
 
-/// The lengths of the runs of partitions of one topic.
+/// The length of each run of consecutive partitions of one topic.
 fn topic_runs(members: &Members) -> Vec<usize> {
     let (mut runs, mut last) = (Vec::new(), None);
     for key in members.response_keys() {
@@ -113,9 +115,9 @@ fn topic_runs(members: &Members) -> Vec<usize> {
     runs
 }
 
-/// A response of at most so many slices is sent as it is.
+/// A response with at most this many slices is sent without coalescing.
 const SLICES_MAX: usize = 32;
-/// A smaller slice costs less to copy than its share of a system call.
+/// Copying a slice smaller than this is cheaper than its share of a system call.
 const SLICE_BYTES_MIN: usize = 2 << 10;
 
 /// Joins each run of small slices, such as partition headers and small batches from a log's tail.
@@ -138,7 +140,7 @@ fn coalesce(parts: Vec<Bytes>) -> Vec<Bytes> {
     joined
 }
 
-/// The first version that tells who leads instead (KIP-951).
+/// The first version that reports the current leader (KIP-951).
 const LEADERS_FROM: i16 = 16;
 
 fn leads_elsewhere(error: ErrorCode) -> bool {
@@ -166,7 +168,7 @@ fn partition_answer(index: i32, found: &Found) -> FetchAnswer<'_> {
             .diverging
             .map(|it| EpochEndOffset { epoch: it.epoch, end_offset: it.end_offset }),
         preferred_read_replica: found.preferred,
-        // Kafka: an empty list where nothing was to be read, null where the log itself refused.
+        // Kafka: an empty list if there was nothing to read, null if the log rejected the read.
         aborted_transactions: found.aborted.as_deref(),
         ..FetchAnswer::error(index, found.error)
     }

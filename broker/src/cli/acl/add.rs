@@ -23,8 +23,8 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if !arguments.rules.names_somebody() {
-        return Err(Failure::usage("an ACL is for somebody")
-            .next("name whom with --allow-principal or --deny-principal"));
+        return Err(Failure::usage("no principal was specified for the ACL")
+            .next("specify one with --allow-principal or --deny-principal"));
     }
     let creations = arguments.rules.all()?;
     let mut client = Client::connect(&arguments.brokers)?;

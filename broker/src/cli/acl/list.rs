@@ -16,12 +16,12 @@ use crate::cli::output::{JSON_VERSION, Output, Table};
 pub(crate) struct Arguments {
     #[command(flatten)]
     resources: Resources,
-    /// Only ACLs of these
+    /// List only the ACLs of this principal; may be repeated
     #[arg(long, value_parser = principal)]
     principal: Vec<String>,
     #[command(flatten)]
     brokers: Brokers,
-    /// For programs
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }

@@ -15,7 +15,7 @@ use crate::cli::output::Output;
   millstream acl remove --topic orders
   millstream acl remove --topic orders --resource-pattern-type match
 
-Without a principal all ACLs of what is named go.")]
+Without a principal, all ACLs of the specified resources are removed.")]
 pub(crate) struct Arguments {
     #[command(flatten)]
     rules: Rules,
@@ -28,8 +28,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let filters = if rules.names_somebody() {
         rules.all()?.into_iter().map(exactly).collect()
     } else if rules.resources.all().is_empty() {
-        return Err(Failure::usage("this would remove every ACL that there is")
-            .next("name what they are about, as with --topic '*'"));
+        return Err(Failure::usage("no resource or principal was specified, which would remove every ACL")
+            .next("specify the resources, for example with --topic '*'"));
     } else {
         rules.resources.filters()
     };
@@ -41,7 +41,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     output.flush()?;
     if deleted.is_empty() {
-        return Err(Failure::failed("there is no such ACL").next("`millstream acl list` shows what there is"));
+        return Err(Failure::failed("there is no such ACL").next("list the existing ACLs with `millstream acl list`"));
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What ACLs are about, as options.
+//! Command line options that select the resources of ACLs.
 
 use cluster::access::{ANY, CLUSTER_NAME, MATCH, PatternType, ResourceType};
 use protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -7,26 +7,27 @@ use crate::cli::client::acls::any_acl;
 
 #[derive(clap::Args)]
 pub(super) struct Resources {
-    /// A topic, or '*' for all
+    /// A topic, or '*' for all topics
     #[arg(long, value_name = "TOPIC")]
     topic: Vec<String>,
-    /// A group, or '*' for all
+    /// A consumer group, or '*' for all groups
     #[arg(long, value_name = "GROUP")]
     group: Vec<String>,
-    /// The cluster itself
+    /// The cluster resource
     #[arg(long)]
     cluster: bool,
-    /// A transactional id, or '*' for all
+    /// A transactional ID, or '*' for all
     #[arg(long, value_name = "ID")]
     transactional_id: Vec<String>,
     /// A delegation token, or '*' for all
     #[arg(long, value_name = "TOKEN")]
     delegation_token: Vec<String>,
-    /// A user whose tokens are concerned
+    /// A user principal, for ACLs on that user's delegation tokens
     #[arg(long, value_name = "PRINCIPAL")]
     user_principal: Vec<String>,
-    /// How names are meant: `prefixed` for all that begin so; to list and remove, also `any`, and `match` for all ACLs that concern
-    /// something of that name
+    /// How resource names are matched: `literal` for the exact name, `prefixed` for all names with that
+    /// prefix. To list and remove, also `any` for either type, and `match` for all ACLs that apply to a
+    /// resource of that name
     #[arg(long, value_enum, default_value_t = Pattern::Literal, value_name = "TYPE")]
     pub(super) resource_pattern_type: Pattern,
 }
@@ -51,7 +52,7 @@ impl Pattern {
 }
 
 impl Resources {
-    /// Types and names.
+    /// Returns the type and name of each selected resource.
     pub(super) fn all(&self) -> Vec<(ResourceType, &str)> {
         let named = [
             (ResourceType::Topic, &self.topic),
@@ -65,12 +66,12 @@ impl Resources {
         named.chain(self.cluster.then_some((ResourceType::Cluster, CLUSTER_NAME))).collect()
     }
 
-    /// One for each of them; without any, one for everything.
+    /// Returns one filter per selected resource, or a filter that matches everything if none is selected.
     pub(super) fn filters(&self) -> Vec<DeleteAclsFilter> {
         let filters = self.all().into_iter().map(|(kind, name)| DeleteAclsFilter {
             resource_type_filter: kind.code(),
             resource_name_filter: Some(name.to_owned()),
-            // There is one cluster, and it has one name.
+            // The cluster resource has only one name, so its pattern type does not matter.
             pattern_type_filter: match kind {
                 ResourceType::Cluster => ANY,
                 _ => self.resource_pattern_type.code(),

@@ -1,4 +1,4 @@
-//! ACLs to add or to remove, as options.
+//! Command line options that describe the ACL bindings to add or remove.
 
 use cluster::access::{CLUSTER_NAME, Operation, PatternType, PermissionType, ResourceType, WILDCARD};
 use protocol::messages::create_acls_request::AclCreation;
@@ -11,28 +11,28 @@ use crate::cli::failure::Failure;
 pub(super) struct Rules {
     #[command(flatten)]
     pub(super) resources: Resources,
-    /// Who is allowed, as User:alice; 'User:*' is everybody
+    /// Principal to allow, such as User:alice; 'User:*' matches all users
     #[arg(long, value_name = "PRINCIPAL", value_parser = principal)]
     allow_principal: Vec<String>,
-    /// Who is denied; that counts more than what is allowed
+    /// Principal to deny; deny takes precedence over allow
     #[arg(long, value_name = "PRINCIPAL", value_parser = principal)]
     deny_principal: Vec<String>,
-    /// From where it is allowed: an address, or a network as 10.0.0.0/8; from anywhere, if not given
+    /// Host to allow: an IP address, or a network such as 10.0.0.0/8; defaults to all hosts
     #[arg(long, value_name = "HOST", requires = "allow_principal")]
     allow_host: Vec<String>,
-    /// From where it is denied
+    /// Host to deny; defaults to all hosts
     #[arg(long, value_name = "HOST", requires = "deny_principal")]
     deny_host: Vec<String>,
-    /// What: read, write, create, delete, alter, describe ...; everything, if not given
+    /// Operation: read, write, create, delete, alter, describe ...; defaults to all operations
     #[arg(long, value_parser = operation, conflicts_with_all = ["producer", "consumer"])]
     operation: Vec<Operation>,
-    /// All that a producer needs of its --topic, and of its --transactional-id
+    /// Allow the operations that a producer needs on --topic and --transactional-id
     #[arg(long, requires_all = ["topic", "allow_principal"], conflicts_with = "deny_principal")]
     producer: bool,
-    /// With --producer: that it may be idempotent
+    /// With --producer, also allow idempotent writes
     #[arg(long, requires = "producer")]
     idempotent: bool,
-    /// All that a consumer needs of its --topic and --group
+    /// Allow the operations that a consumer needs on --topic and --group
     #[arg(long, requires_all = ["topic", "group", "allow_principal"], conflicts_with = "deny_principal")]
     consumer: bool,
 }
@@ -42,19 +42,20 @@ impl Rules {
         !self.allow_principal.is_empty() || !self.deny_principal.is_empty()
     }
 
-    /// Every combination of what was said.
+    /// Returns an ACL for every combination of the given resources, operations, principals and hosts.
     pub(super) fn all(&self) -> Result<Vec<AclCreation>, Failure> {
         if matches!(self.resources.resource_pattern_type, Pattern::Any | Pattern::Match) {
-            return Err(Failure::usage("an ACL is for a literal name or for a prefix")
-                .next("say --resource-pattern-type literal, or prefixed"));
+            return Err(Failure::usage("the pattern type of an ACL must be literal or prefixed")
+                .next("use --resource-pattern-type literal or --resource-pattern-type prefixed"));
         }
         let mut resources = self.resources.all();
         if self.idempotent && !resources.contains(&(ResourceType::Cluster, CLUSTER_NAME)) {
             resources.push((ResourceType::Cluster, CLUSTER_NAME));
         }
         if resources.is_empty() {
-            return Err(Failure::usage("an ACL is about something")
-                .next("name it with --topic, --group, --cluster, --transactional-id, --delegation-token or --user-principal"));
+            return Err(Failure::usage("no resource was specified for the ACL")
+                .next("specify one with --topic, --group, --cluster, --transactional-id, \
+                     --delegation-token or --user-principal"));
         }
         let mut all = Vec::new();
         for (kind, name) in resources {

@@ -1,4 +1,4 @@
-//! `millstream acl test`: the broker's own authorizer over the ACLs that the cluster has.
+//! `millstream acl test`: runs the broker's authorizer locally on the ACLs fetched from the cluster.
 
 use core::net::IpAddr;
 
@@ -14,20 +14,18 @@ use crate::cli::failure::Failure;
 use crate::cli::output::Output;
 
 #[derive(clap::Args)]
-#[command(after_help = "Examples:
-  millstream acl test --principal User:alice --operation read --topic orders
-  millstream acl test --principal User:alice --host 10.0.0.7 --operation alter --cluster
-
-Ends with 1 if something is denied. Brokers do not tell their super.users, who may do everything, nor whether they have
-allow.everyone.if.no.acl.found.")]
+#[command(after_help = "Examples:\n  millstream acl test --principal User:alice --operation read --topic orders\n  \
+     millstream acl test --principal User:alice --host 10.0.0.7 --operation alter --cluster\n\nExits \
+     with 1 if any operation is denied. The check ignores super.users (who may do everything) and \
+     allow.everyone.if.no.acl.found, because brokers do not expose these settings.")]
 pub(crate) struct Arguments {
-    /// Who, as User:alice
+    /// The principal to check, such as User:alice
     #[arg(long)]
     principal: Principal,
-    /// From which address
+    /// The IP address that the principal connects from
     #[arg(long, default_value = "127.0.0.1")]
     host: IpAddr,
-    /// What: read, write, create, delete, alter, describe ...
+    /// The operation to check: read, write, create, delete, alter, describe ...
     #[arg(long, value_parser = operation)]
     operation: Operation,
     #[command(flatten)]
@@ -39,8 +37,8 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let resources = arguments.resources.all();
     if resources.is_empty() {
-        return Err(Failure::usage("with what?")
-            .next("name it with --topic, --group, --cluster or --transactional-id"));
+        return Err(Failure::usage("no resource was specified")
+            .next("specify one with --topic, --group, --cluster or --transactional-id"));
     }
     let mut client = Client::connect(&arguments.brokers)?;
     let acls = client.retry(|client| client.acls(&any_acl()))?;

@@ -1,4 +1,4 @@
-//! One data directory, looked at from outside.
+//! Scans one data directory without starting a broker.
 #![allow(clippy::disallowed_methods, reason = "offline tools run without a reactor and read plain files")]
 
 use std::collections::BTreeSet;
@@ -27,39 +27,39 @@ pub(super) struct Directory {
     pub(super) identity: Identity,
     pub(super) is_clean: bool,
     pub(super) has_metadata_log: bool,
-    /// Some broker has run on it and left its own files.
+    /// Whether a broker has run on the directory and left checkpoint or catalogue files.
     pub(super) was_used: bool,
     pub(super) commit_logs: CommitLogs,
     pub(super) folders: Vec<Folder>,
-    /// Keeps brokers away.
+    /// Prevents a broker from starting on the directory during the check.
     pub(super) _lock: Option<DirLock>,
 }
 
-/// What `meta.properties` says.
+/// The contents of `meta.properties`.
 #[derive(Debug, Default)]
 pub(super) enum Identity {
     #[default]
     Missing,
     Of(MetaProperties),
-    /// A Kafka wrote it that keeps its metadata in ZooKeeper.
+    /// Written by a Kafka broker in ZooKeeper mode.
     ZooKeepers,
     Damaged(String),
 }
 
-/// A partition's.
+/// The directory of one partition.
 #[derive(Debug, Default)]
 pub(super) struct Folder {
     pub(super) topic: String,
     pub(super) partition: i32,
     pub(super) topic_id: Option<Uuid>,
-    /// Their files, in order.
+    /// The segments' log files, in offset order.
     pub(super) segments: Vec<PathBuf>,
     pub(super) bytes: u64,
-    /// Of the first batch in each segment.
+    /// The message format version (magic byte) of the first batch in each segment.
     pub(super) formats: BTreeSet<u8>,
 }
 
-/// Where a batch says its format, in each of them.
+/// The position of the magic byte in a batch, which is the same in all message formats.
 const MAGIC_AT: u64 = 16;
 
 impl Directory {
@@ -103,8 +103,8 @@ impl Directory {
     pub(super) fn summary(&self) -> String {
         let whose = match &self.identity {
             Identity::Missing => "not formatted".to_owned(),
-            Identity::ZooKeepers => "of a Kafka with ZooKeeper".to_owned(),
-            Identity::Damaged(_) => "whose is not readable".to_owned(),
+            Identity::ZooKeepers => "written by Kafka in ZooKeeper mode".to_owned(),
+            Identity::Damaged(_) => "meta.properties is unreadable".to_owned(),
             Identity::Of(owner) => {
                 let id = owner.directory_id.map_or_else(|| "without an id".to_owned(), |id| id.to_string());
                 format!("node {} of cluster {}, directory {id}", owner.node_id, owner.cluster_id)
@@ -112,11 +112,11 @@ impl Directory {
         };
         let bytes = self.folders.iter().map(|folder| folder.bytes).sum();
         let stop = match (self.is_clean, self.was_used) {
-            (true, _) => ", stopped in order",
-            (false, true) => ", not stopped in order",
+            (true, _) => ", shut down cleanly",
+            (false, true) => ", not shut down cleanly",
             (false, false) => "",
         };
-        format!("{whose}; folders of partitions: {}, {}{stop}", self.folders.len(), HumanBytes(bytes))
+        format!("{whose}; partition directories: {}, {}{stop}", self.folders.len(), HumanBytes(bytes))
     }
 }
 
@@ -125,9 +125,10 @@ fn lock(path: &Path) -> Result<Option<DirLock>, Failure> {
         Ok(lock) => Ok(Some(lock)),
         Err(error @ LockError::Held(_)) => {
             let failure = Failure::failed(format!("{}: {error}", path.display()));
-            Err(failure.next("stop it first, or look at a snapshot of the filesystem"))
+            Err(failure.next("stop that broker first, or check a snapshot of the filesystem"))
         }
-        // Nobody ran there yet, or the filesystem has no locks: better to read than to refuse.
+        // No broker has run here yet, or the filesystem does not support locks. Read without a lock instead
+        // of failing.
         Err(_) => Ok(None),
     }
 }
@@ -164,7 +165,8 @@ impl Folder {
     }
 }
 
-/// None of an empty segment, or of room that was made ahead.
+/// Returns the magic byte of the segment's first batch, or `None` if the segment is empty or only
+/// preallocated.
 fn format(segment: &Path) -> io::Result<Option<u8>> {
     let mut head = [0; MAGIC_AT as usize + 1];
     match File::open(segment)?.read_exact_at(&mut head, 0) {

@@ -1,4 +1,5 @@
-//! What a broker will make of what was found: what stands in its way, and what will not be as it was with Apache Kafka.
+//! Evaluates scanned data directories. Problems keep a broker from serving the data; notes describe
+//! differences from Apache Kafka.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,20 +14,20 @@ use super::metadata::Metadata;
 
 #[derive(Debug, Default)]
 pub(super) struct Findings {
-    /// A broker would not start, or not serve all that is stored.
+    /// Reasons why a broker would not start or would not serve all stored data.
     pub(super) problems: Vec<String>,
     pub(super) notes: Vec<String>,
     pub(super) groups: Option<Groups>,
 }
 
-/// Batches before it are those of Kafka before 0.11.
+/// The current message format version. Older formats were written by Kafka before 0.11.
 const FORMAT: u8 = 2;
 
-/// Reads the metadata on the way.
+/// Runs all checks. Also returns the cluster metadata, if it could be read.
 pub(super) fn find(dirs: &[Directory]) -> (Option<Metadata>, Findings) {
     let mut findings = Findings::default();
     findings.identities(dirs);
-    // What follows would judge things that do not belong together.
+    // The remaining checks are meaningless unless the directories belong to one broker.
     if !findings.problems.is_empty() {
         return (None, findings);
     }
@@ -45,7 +46,7 @@ pub(super) fn find(dirs: &[Directory]) -> (Option<Metadata>, Findings) {
     let metadata = match data_dirs::metadata_log(&found, None) {
         Ok(MetadataLog::Found(at)) => Metadata::read(&dirs[at].path, dirs[at].is_clean, &owner.cluster_id),
         Ok(MetadataLog::New(_)) => {
-            findings.notes.push("formatted, and never used: a new cluster would begin".to_owned());
+            findings.notes.push("the directories are formatted but were never used; a broker would start a new cluster".to_owned());
             return (None, findings);
         }
         Err(why) => Err(why),
@@ -90,10 +91,10 @@ impl Findings {
                     owners.entry((&owner.cluster_id, owner.node_id)).or_insert(path);
                 }
                 Identity::ZooKeepers => self.problems.push(format!(
-                    "{path} is of a Kafka that keeps its metadata in ZooKeeper, where it cannot be read: migrate that Kafka to \
-                     KRaft first, as its version 3.9 can"
+                    "{path} was written by Kafka in ZooKeeper mode, and Millstream cannot read metadata \
+                     from ZooKeeper: migrate that Kafka to KRaft first, which Kafka 3.9 supports"
                 )),
-                Identity::Damaged(why) => self.problems.push(format!("meta.properties in {path} is damaged: {why}")),
+                Identity::Damaged(why) => self.problems.push(format!("meta.properties in {path} is corrupt: {why}")),
                 Identity::Missing => (),
             }
         }
@@ -103,21 +104,21 @@ impl Findings {
             };
             let owners: Vec<_> = owners.iter().map(whose).collect();
             self.problems.push(format!(
-                "the directories belong to several brokers, and one can have only its own: {}",
+                "the directories belong to several brokers, but a broker can use only its own: {}",
                 owners.join(", ")
             ));
         }
     }
 
-    /// No directory says whose it is.
+    /// Handles the case that no directory has a `meta.properties`.
     fn unowned(&mut self, dirs: &[Directory]) {
         match dirs.iter().find(|dir| dir.has_metadata_log || !dir.folders.is_empty()) {
             Some(dir) => self.problems.push(format!(
-                "{} holds partitions, but no meta.properties that says whose they are: name the broker's other directories, \
-                 too, or bring the file back from a backup",
+                "{} contains partitions but no meta.properties that identifies their broker: pass the \
+                 broker's other directories too, or restore the file from a backup",
                 dir.path.display()
             )),
-            None => self.notes.push("nothing is stored here yet: a new cluster would begin".to_owned()),
+            None => self.notes.push("the directories are empty; a broker would start a new cluster".to_owned()),
         }
     }
 
@@ -126,12 +127,12 @@ impl Findings {
         let old = folders.filter(|folder| folder.formats.first().is_some_and(|format| *format < FORMAT));
         let names: Vec<_> = old.map(|folder| format!("{}-{}", folder.topic, folder.partition)).collect();
         if !names.is_empty() {
-            let text = "messages in a format of Kafka before 0.11 are sent to consumers as they lie";
+            let text = "messages in a format older than Kafka 0.11 are sent to consumers without conversion";
             self.notes.push(format!("{text}: {}", some(&names)));
         }
     }
 
-    /// Where partitions lie, and where the metadata says.
+    /// Compares the partition directories on disk with the directory assignments in the metadata.
     fn places(&mut self, dirs: &[DataDir], image: &Image, node_id: i32) {
         let judged = match data_dirs::judge(dirs, image, node_id) {
             Ok(judged) => judged,
@@ -140,8 +141,8 @@ impl Findings {
         if !judged.missing.is_empty() {
             let missing: Vec<_> = judged.missing.iter().map(ToString::to_string).collect();
             self.problems.push(format!(
-                "the broker had further data directories; name them, too, or their partitions ({} in all) are offline. \
-                 Their directory.id: {}",
+                "the broker had further data directories; pass them too, or their partitions ({} in all) \
+                 will be offline. Their directory.id: {}",
                 judged.offline,
                 some(&missing)
             ));
@@ -153,13 +154,14 @@ impl Findings {
             };
             let names: Vec<_> = judged.unowned.iter().map(name).collect();
             self.notes.push(format!(
-                "folders that belong to no partition of the cluster are not served: {}",
+                "directories that belong to no partition of the cluster will not be served: {}",
                 some(&names)
             ));
         }
     }
 
-    /// A broker that takes this over is alone.
+    /// Reports the cluster's other brokers, because a broker that takes over these directories runs
+    /// standalone.
     fn cluster(&mut self, image: &Image, node_id: i32) {
         let others: Vec<_> =
             image.brokers.keys().filter(|id| **id != node_id).map(ToString::to_string).collect();
@@ -169,10 +171,10 @@ impl Findings {
         let partitions = image.topics.iter().flat_map(|topic| topic.partitions());
         let elsewhere = partitions.filter(|partition| !partition.replicas.contains(&node_id)).count();
         let text =
-            format!("the cluster has other brokers ({}), and this one would go on alone", some(&others));
+            format!("the cluster has other brokers ({}), but this broker would run standalone", some(&others));
         match elsewhere {
             0 => self.notes.push(text),
-            count => self.problems.push(format!("{text}, without {count} partitions that lie only there")),
+            count => self.problems.push(format!("{text}, without the {count} partitions that are stored only on those brokers")),
         }
     }
 
@@ -182,7 +184,8 @@ impl Findings {
             let (min, max) = known.unwrap_or_default();
             if !(min..=max).contains(level) {
                 let text =
-                    format!("the cluster runs with {name} {level}, and this version with {min} to {max}");
+                    format!("the cluster uses {name} {level}, but this version of Millstream supports {min} \
+                         to {max}");
                 self.problems.push(text);
             }
         }
@@ -199,19 +202,21 @@ impl Findings {
         if !remote.is_empty() {
             let names: Vec<_> = remote.into_iter().collect();
             self.problems
-                .push(format!("records in an object store cannot be served, of topics {}", some(&names)));
+                .push(format!("records in tiered storage (an object store) cannot be served; affected topics: {}", some(&names)));
         }
         let security = &image.security;
         for (count, what) in [
             (
                 security.acls.len(),
-                "ACLs hold where `authorizer.class.name` is set; without it whoever can connect may do everything",
+                "ACLs, which are enforced only if `authorizer.class.name` is set (otherwise every client \
+                 may do everything)",
             ),
             (
                 security.scram.len(),
-                "SCRAM logins hold on listeners with SASL whose `sasl.enabled.mechanisms` name them",
+                "SCRAM credentials, which work on SASL listeners that list their mechanism in \
+                 `sasl.enabled.mechanisms`",
             ),
-            (security.tokens.len(), "delegation tokens hold if `delegation.token.secret.key` stays the same"),
+            (security.tokens.len(), "delegation tokens, which remain valid if `delegation.token.secret.key` is unchanged"),
         ] {
             if count > 0 {
                 self.notes.push(format!("{what}: {count}"));
@@ -220,7 +225,7 @@ impl Findings {
     }
 }
 
-/// The first of them, and how many more there are.
+/// Joins the first few names and appends the number of omitted ones.
 fn some(names: &[String]) -> String {
     let shown = names[..names.len().min(SHOWN)].join(", ");
     if names.len() > SHOWN { format!("{shown} and {} more", names.len() - SHOWN) } else { shown }
@@ -250,7 +255,7 @@ mod tests {
         let zookeepers = Directory { identity: Identity::ZooKeepers, ..owned("a", 1) };
         assert!(problems(&[zookeepers]).contains("migrate that Kafka to KRaft"));
         let nobodys = Directory { folders: vec![Folder::default()], ..Directory::default() };
-        assert!(problems(&[nobodys]).contains("whose they are"));
+        assert!(problems(&[nobodys]).contains("identifies their broker"));
         let (_, empty) = find(&[Directory::default()]);
         assert!(empty.problems.is_empty() && empty.notes.len() == 1, "{empty:?}");
     }
@@ -264,7 +269,7 @@ mod tests {
         };
         let folders = vec![folder("old", &[1, 2]), folder("new", &[2]), folder("empty", &[])];
         let (_, found) = find(&[Directory { folders, ..owned("a", 1) }]);
-        assert!(found.notes[0].ends_with("as they lie: old-0"), "{found:?}");
+        assert!(found.notes[0].ends_with("without conversion: old-0"), "{found:?}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Which groups have committed offsets, by what `__consumer_offsets` holds.
+//! Counts the groups and committed offsets in `__consumer_offsets`.
 
 use std::collections::BTreeSet;
 
@@ -11,16 +11,16 @@ use crate::config::groups::OFFSETS_TOPIC;
 
 #[derive(Debug, Serialize)]
 pub(super) struct Groups {
-    /// With an offset, at least.
+    /// The number of groups with at least one committed offset.
     pub(super) groups: usize,
     pub(super) offsets: usize,
 }
 
-/// More would take minutes to read.
+/// Larger offset topics are skipped, because reading them would take minutes.
 const BYTES_MAX: u64 = 512 << 20;
 
 impl Groups {
-    /// None if there are none to read, or too many. The error says what cannot be read.
+    /// Returns `None` if the offsets topic is empty or too large. The error describes what could not be read.
     pub(super) fn count(dirs: &[Directory]) -> Result<Option<Self>, String> {
         let bytes: u64 = dirs.iter().flat_map(folders).map(|folder| folder.bytes).sum();
         if !(1..=BYTES_MAX).contains(&bytes) {
@@ -38,17 +38,18 @@ impl Groups {
     }
 }
 
-/// Those of the topic that keeps them.
+/// Returns the partition directories of `__consumer_offsets`.
 fn folders(dir: &Directory) -> impl Iterator<Item = &Folder> {
     dir.folders.iter().filter(|folder| folder.topic == OFFSETS_TOPIC)
 }
 
-/// Group, topic and partition of each offset that was not taken back.
+/// Returns the group, topic and partition of each committed offset that no tombstone has deleted.
 fn committed(folder: &Folder, is_clean: bool) -> Result<BTreeSet<(String, String, i32)>, String> {
     let mut committed = BTreeSet::new();
     for segment in &folder.segments {
         records::each(segment, is_clean, |record| {
-            // Of other kinds there are some that this version does not know.
+            // Records that fail to parse are skipped, because there are record types that this version does
+            // not know.
             if let Ok(GroupRecord::OffsetCommit(said)) = GroupRecord::from_bytes(record.key, record.value) {
                 let place = (said.key.group, said.key.topic, said.key.partition);
                 let _ = if said.value.is_some() { committed.insert(place) } else { committed.remove(&place) };

@@ -1,4 +1,4 @@
-//! What the cluster knew: its newest snapshot and the log behind it, read from plain files.
+//! Loads the cluster metadata offline, from the latest snapshot and the metadata log after it.
 #![allow(clippy::disallowed_methods, reason = "offline tools run without a reactor and read plain files")]
 
 use std::collections::BTreeMap;
@@ -17,22 +17,22 @@ use crate::controller::snapshot::{FIRST, SnapshotId};
 pub(crate) struct Metadata {
     /// Features and their levels.
     features: BTreeMap<String, i16>,
-    /// The offset that the newest snapshot reaches up to.
+    /// The end offset of the latest snapshot.
     snapshot: Option<i64>,
-    /// Of the last record.
+    /// The offset of the last record.
     offset: i64,
     topics: usize,
     partitions: usize,
     brokers: Vec<i32>,
     #[serde(skip)]
     pub(crate) image: Image,
-    /// The last one of the log.
+    /// The last leader epoch in the metadata log.
     #[serde(skip)]
     epoch: i32,
 }
 
 impl Metadata {
-    /// Of the data directory that has the metadata log. The error says what is wrong with it.
+    /// Reads the metadata log in the data directory `dir`. The error describes what is wrong with the log.
     pub(crate) fn read(dir: &Path, is_clean: bool, cluster_id: &str) -> Result<Self, String> {
         let folder = dir.join(METADATA_LOG);
         let (mut snapshots, mut segments) = (Vec::new(), Vec::new());
@@ -56,7 +56,8 @@ impl Metadata {
         match segments.first() {
             Some((begin, _)) if *begin > covered => {
                 return Err(format!(
-                    "the metadata log in {} begins at offset {begin}, and no snapshot reaches up to there",
+                    "the metadata log in {} starts at offset {begin}, but no snapshot covers the records \
+                     before it",
                     folder.display()
                 ));
             }
@@ -79,7 +80,8 @@ impl Metadata {
         })
     }
 
-    /// Those that a broker would find if it were started on `dir`, from which this was read.
+    /// Returns the epochs that a broker would find if it started on `dir`, the directory this metadata was
+    /// read from.
     pub(crate) fn epochs(&self, dir: &Path, node_id: i32) -> Option<Epochs> {
         let file = fs::read(dir.join(METADATA_LOG).join(QUORUM_STATE)).ok();
         Epochs::of_next_start(file.as_deref(), &self.image, node_id, self.epoch).ok()
@@ -96,12 +98,13 @@ impl Metadata {
     }
 }
 
-/// Takes in a snapshot, whose records count as one at the offset `at`, or a segment. Returns its last leader epoch.
+/// Applies a segment or a snapshot to `image` and returns its last leader epoch. All records of a snapshot
+/// are applied at offset `at`.
 fn take_in(image: &mut Image, path: &Path, is_clean: bool, at: Option<i64>) -> Result<i32, String> {
     let begun = image.offset;
     records::each(path, is_clean, |record| {
         let offset = at.unwrap_or(record.offset);
-        // Up to there the snapshot says it.
+        // The snapshot already covers this record.
         if at.is_none() && offset <= begun {
             return Ok(());
         }

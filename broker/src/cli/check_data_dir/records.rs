@@ -1,4 +1,4 @@
-//! The records of a log file, one after the other.
+//! Iterates over the records of a log file.
 
 use std::path::Path;
 
@@ -13,11 +13,11 @@ pub(super) struct Record<'a> {
     pub(super) value: Option<&'a [u8]>,
 }
 
-/// Hands on each record that is not for the log itself. Returns the last batch's leader epoch. The error says where the file is
-/// damaged, or of what `take` complains.
+/// Calls `visit` for each record, skipping control batches, and returns the leader epoch of the last batch.
+/// The error gives the position of the corruption, or wraps an error from `visit`.
 ///
-/// `is_clean`: the broker stopped in order. Else an append may have been cut short, which ends the file without a word: the next
-/// start judges it.
+/// `is_clean` is true if the broker shut down cleanly. Otherwise an invalid batch may be a torn append: it
+/// ends the file without an error, and recovery handles it at the next start.
 pub(super) fn each(
     path: &Path,
     is_clean: bool,
@@ -29,7 +29,7 @@ pub(super) fn each(
     let mut epoch = 0;
     loop {
         let damaged =
-            |position: u64, why: String| format!("{} is damaged at byte {position}: {why}", path.display());
+            |position: u64, why: String| format!("{} is corrupt at byte {position}: {why}", path.display());
         let (position, entry) = match file.next().map_err(failed)? {
             Next::Batch(position, entry) => match entry.batch().verify_crc() {
                 Ok(()) => (position, entry),

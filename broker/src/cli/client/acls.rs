@@ -1,4 +1,4 @@
-//! Who may do what, as the cluster has it written down.
+//! The DescribeAcls, CreateAcls and DeleteAcls requests.
 
 use cluster::access::ANY;
 use protocol::messages::create_acls_request::AclCreation;
@@ -10,10 +10,10 @@ use protocol::messages::{
 
 use super::{Client, ClientError, To};
 
-/// The newest version that means what is said here.
+/// The highest version of the ACL APIs that this code was written for.
 const VERSION: i16 = 3;
 
-/// Takes every ACL.
+/// Returns a filter that matches every ACL.
 pub(crate) fn any_acl() -> DeleteAclsFilter {
     DeleteAclsFilter {
         resource_type_filter: ANY,
@@ -60,7 +60,7 @@ impl Client {
         Ok(acls.collect())
     }
 
-    /// Each with its own outcome.
+    /// Returns one result per ACL.
     pub(crate) fn create_acls(
         &mut self,
         creations: &[AclCreation],
@@ -75,7 +75,7 @@ impl Client {
         Ok(creations.iter().zip(&answer.results).map(outcome).collect())
     }
 
-    /// What was deleted.
+    /// Returns the deleted ACLs.
     pub(crate) fn delete_acls(
         &mut self,
         filters: Vec<DeleteAclsFilter>,

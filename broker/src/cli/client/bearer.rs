@@ -1,4 +1,4 @@
-//! Where a command gets its token for OAUTHBEARER, in the words of Kafka's clients.
+//! Obtains an OAUTHBEARER token for a command, configured by Kafka's client properties.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,23 +11,24 @@ use crate::transport::web;
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// It blocks. `file:` names a token that is there; whatever else is asked as a client that has an id and a secret (RFC 6749, 4.4).
+/// Fetches the token, blocking. A `file:` URL names a file that contains the token. Any other URL is called
+/// with the client credentials grant (RFC 6749, 4.4).
 pub(super) fn token(said: &BTreeMap<String, String>) -> Result<String, String> {
-    let url = said.get(URL).ok_or_else(|| format!("`{URL}` does not say where there is a token"))?;
+    let url = said.get(URL).ok_or_else(|| format!("`{URL}` is not set; OAUTHBEARER needs it to obtain a token"))?;
     if url.starts_with("file:") {
         let token = web::read(url, &SslSettings::default(), PATIENCE)?;
-        return String::from_utf8(token).map_err(|_| format!("`{URL}`: no token is there"));
+        return String::from_utf8(token).map_err(|_| format!("`{URL}`: the file does not contain a token (invalid UTF-8)"));
     }
     let java = JavaOptions::of_process();
     let setting = said.get("sasl.jaas.config").map(String::as_str);
     let entry = client_entry(Mechanism::OauthBearer, setting, &java)?.unwrap_or_default();
-    // Kafka: new names, and those in the login module's options that they replace.
+    // Kafka: the new property names take precedence over the JAAS options that they replace.
     let find = |name: &str, old: &str| {
         let new = said.get(&format!("sasl.oauthbearer.{name}")).map(String::as_str);
         new.or_else(|| entry.option(old)).map(str::to_owned)
     };
     let needed = |name: &str, old| {
-        find(name, old).ok_or_else(|| format!("`sasl.oauthbearer.{name}` is missing: who asks for the token"))
+        find(name, old).ok_or_else(|| format!("`sasl.oauthbearer.{name}` is missing; it is required to request a token"))
     };
     let id = needed("client.credentials.client.id", "clientId")?;
     let secret = needed("client.credentials.client.secret", "clientSecret")?;
@@ -38,5 +39,5 @@ pub(super) fn token(said: &BTreeMap<String, String>) -> Result<String, String> {
     let answer: serde_json::Value =
         serde_json::from_slice(&answer).map_err(|error| format!("{url}: {error}"))?;
     let token = answer.get("access_token").and_then(serde_json::Value::as_str);
-    token.map(str::to_owned).ok_or_else(|| format!("{url}: there is no token in the answer"))
+    token.map(str::to_owned).ok_or_else(|| format!("{url}: the response contains no access_token"))
 }

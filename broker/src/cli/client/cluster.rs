@@ -1,4 +1,4 @@
-//! The cluster's nodes, the quorum of its controllers, and how far each replica has come.
+//! Queries the cluster's brokers, the controller quorum and the log end offsets of replicas.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use protocol::messages::{
 
 use super::{Client, ClientError, LATEST, ResourceKind, To, address_of};
 
-/// A topic and the number of one of its partitions.
+/// A topic name and a partition index.
 pub(crate) type Place = (String, i32);
 
 #[derive(Clone, Debug)]
@@ -21,11 +21,11 @@ pub(crate) struct Node {
     pub(crate) id: i32,
     pub(crate) address: String,
     pub(crate) rack: Option<String>,
-    /// The controller does not count on it: it is down, cut off or not ready yet.
+    /// Whether the controller has fenced the broker because it is down, unreachable or not ready yet.
     pub(crate) is_fenced: bool,
 }
 
-/// Who keeps the metadata log.
+/// The state of the metadata quorum.
 #[derive(Debug)]
 pub(crate) struct Quorum {
     pub(crate) leader: i32,
@@ -37,21 +37,23 @@ pub(crate) struct Quorum {
 #[derive(Debug)]
 pub(crate) struct Keeper {
     pub(crate) id: i32,
-    /// Records that the leader has and this one lacks.
+    /// The number of records that this replica is behind the leader.
     pub(crate) behind: i64,
-    /// Since it last asked the leader for more; none if it never did, or nobody says.
+    /// The time since this replica last fetched from the leader. `None` if it never did or the time is
+    /// unknown.
     pub(crate) silent_ms: Option<i64>,
 }
 
 const METADATA: &str = "__cluster_metadata";
 const BROKERS: i8 = 1;
-/// The version before fenced brokers could be asked for.
+/// The last DescribeCluster version that cannot include fenced brokers.
 const WITHOUT_FENCED: i16 = 1;
-// Kafka: whoever asks for offsets in this name is answered by followers, too.
+// Kafka: followers also respond to a ListOffsets request with this replica ID.
 const ASKS_ANY_REPLICA: i32 = -2;
 
 impl Client {
-    /// The cluster's id, and its brokers by id, those that are down included where the cluster tells them.
+    /// Returns the cluster ID and the brokers sorted by ID, including fenced brokers if the cluster reports
+    /// them.
     pub(crate) fn nodes(&mut self) -> Result<(String, Vec<Node>), ClientError> {
         let request = DescribeClusterRequest {
             endpoint_type: BROKERS,
@@ -59,7 +61,7 @@ impl Client {
             ..DescribeClusterRequest::default()
         };
         let answer: DescribeClusterResponse = match self.ask(To::Any, &request, i16::MAX) {
-            // An older broker, whose version of the request has no word for it.
+            // An older broker, whose DescribeCluster version has no `include_fenced_brokers` field.
             Err(ClientError::Malformed { .. }) => {
                 let request = DescribeClusterRequest { include_fenced_brokers: false, ..request };
                 self.ask(To::Any, &request, WITHOUT_FENCED)?
@@ -93,7 +95,7 @@ impl Client {
         Ok(Quorum::of(&partition))
     }
 
-    /// Where the log of each partition ends on this broker, whether it leads or follows; only of those it has.
+    /// Returns the log end offset of each partition that `node` hosts, as leader or follower.
     pub(crate) fn replica_ends(
         &mut self,
         node: i32,
@@ -124,7 +126,7 @@ impl Client {
         Ok(ends)
     }
 
-    /// How many replicas of each topic have to be in sync before a producer with acks=all is answered.
+    /// Returns each topic's `min.insync.replicas`.
     pub(crate) fn min_insync_replicas(
         &mut self,
         topics: impl Iterator<Item = String>,

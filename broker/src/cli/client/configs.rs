@@ -1,4 +1,4 @@
-//! Settings of topics, groups and brokers.
+//! Describes and alters the settings of topics, groups and brokers.
 
 use cluster::controller::operation;
 use cluster::metadata::Source;
@@ -17,7 +17,7 @@ use super::{Client, ClientError, Missing, To};
 #[derive(Clone, Debug)]
 pub(crate) struct Resource {
     pub(crate) kind: ResourceKind,
-    /// Empty: all brokers.
+    /// An empty name means the cluster-wide default for all brokers.
     pub(crate) name: String,
 }
 
@@ -26,7 +26,7 @@ pub(crate) struct Setting {
     pub(crate) name: String,
     pub(crate) value: Option<String>,
     pub(crate) is_sensitive: bool,
-    /// As in DescribeConfigs.
+    /// The config source code from DescribeConfigs.
     source: i8,
 }
 
@@ -57,7 +57,7 @@ impl Operation {
 }
 
 impl Resource {
-    /// The broker that alone can tell about itself.
+    /// Returns the broker that the request must go to, if only that broker can describe the resource.
     pub(crate) fn node(&self) -> Option<i32> {
         let is_its_own = matches!(self.kind, ResourceKind::Broker | ResourceKind::BrokerLogger);
         if is_its_own { self.name.parse().ok() } else { None }
@@ -92,7 +92,7 @@ impl Setting {
         self.source == Source::Default.code()
     }
 
-    /// For people.
+    /// Returns the value for display.
     pub(crate) fn shown_value(&self) -> &str {
         match &self.value {
             Some(value) => value,
@@ -101,7 +101,7 @@ impl Setting {
         }
     }
 
-    /// Who said so.
+    /// Returns the name of the value's source.
     pub(crate) fn set_by(&self) -> &'static str {
         let sources = [
             (Source::Topic, "topic"),
@@ -118,7 +118,7 @@ impl Setting {
 }
 
 impl Client {
-    /// The settings of those names, or all if none is given.
+    /// Returns the named settings, or all settings if `names` is empty.
     pub(crate) fn describe_configs(
         &mut self,
         resource: &Resource,
@@ -173,7 +173,7 @@ impl Client {
         })
     }
 
-    /// A topic that nobody knows is not asked for until the time is over.
+    /// Fails early for an unknown topic, which would otherwise be retried until the timeout.
     fn is_there(&mut self, resource: &Resource) -> Result<(), ClientError> {
         if resource.kind == ResourceKind::Topic {
             self.topic(&resource.name, Missing::Fails)?;

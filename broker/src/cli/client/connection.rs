@@ -1,4 +1,4 @@
-//! One connection to one broker: frames out, frames in, versions agreed once.
+//! A connection to one broker: framing and API version negotiation.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -17,23 +17,23 @@ use super::login::Login;
 use super::security::{Security, Stream};
 
 const CLIENT_ID: &str = "millstream";
-/// A fetch asks for far less; this is what is believed at most.
+/// The maximum accepted response size. Fetch requests are limited to far less.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 pub(crate) struct Connection {
     pub(super) address: String,
     stream: BufReader<Stream>,
     timeout: Duration,
-    /// Lowest and highest version, by API.
+    /// The lowest and highest version that the broker supports, by API key.
     pub(super) served: BTreeMap<i16, (i16, i16)>,
     correlation_id: i32,
-    /// Requests whose answers are not read yet.
+    /// The number of requests whose responses have not been read yet.
     unanswered: usize,
     pub(super) login: Option<Login>,
 }
 
-/// A request whose answer is still to be read. Answers come in the order of the requests.
-#[must_use = "the answer has to be read"]
+/// A request whose response has not been read yet. Responses arrive in request order.
+#[must_use = "the response must be read"]
 pub(crate) struct Pending {
     api: ApiKey,
     version: i16,
@@ -41,7 +41,7 @@ pub(crate) struct Pending {
 }
 
 impl Connection {
-    /// Connects and learns which versions the broker serves.
+    /// Connects, negotiates API versions and authenticates.
     pub(crate) fn open(address: &str, timeout: Duration, security: &Security) -> Result<Self, ClientError> {
         let unreachable = |source| ClientError::Unreachable { address: address.to_owned(), source };
         let stream = connect(address, timeout).map_err(unreachable)?;
@@ -65,7 +65,7 @@ impl Connection {
         };
         let pending = self.write(ApiKey::ApiVersions, 3, &request)?;
         let answer = self.read(&pending)?;
-        // Kafka: a version that the broker does not know is answered in version 0 with an error.
+        // Kafka: a broker responds to an unsupported ApiVersions version with an error in version 0.
         let code = answer.get(..2).map(|code| i16::from_be_bytes([code[0], code[1]]));
         let answer = if code == Some(ErrorCode::UNSUPPORTED_VERSION.0) {
             let pending = self.write(ApiKey::ApiVersions, 0, &ApiVersionsRequest::default())?;
@@ -74,14 +74,14 @@ impl Connection {
         } else {
             self.decode::<ApiVersionsResponse>(&pending, &answer)?
         };
-        ClientError::check(answer.error_code, None, || format!("{} tells no versions", self.address))?;
+        ClientError::check(answer.error_code, None, || format!("ApiVersions request to {} failed", self.address))?;
         let keys = answer.api_keys.iter();
         self.served = keys.map(|row| (row.api_key, (row.min_version, row.max_version))).collect();
         Ok(())
     }
 
-    /// Sends in the highest version that both sides know, `version_max` at most. Requests may be sent before earlier
-    /// answers are read.
+    /// Sends a request in the highest version that both sides support, `version_max` at most. Requests may be
+    /// pipelined.
     pub(crate) fn send<Q: Message>(&mut self, request: &Q, version_max: i16) -> Result<Pending, ClientError> {
         let api = Q::KEY.and_then(ApiKey::from_i16).expect("only requests are sent");
         let (ours, theirs) = (api.versions(), self.served.get(&api.as_i16()).copied());
@@ -117,14 +117,14 @@ impl Connection {
         Ok(Pending { api, version, correlation_id })
     }
 
-    /// The body of the answer.
+    /// Reads a response and returns its body.
     fn read(&mut self, pending: &Pending) -> Result<Vec<u8>, ClientError> {
         self.unanswered = self.unanswered.saturating_sub(1);
         let mut prefix = [0; frame::LENGTH_BYTES];
         self.stream.read_exact(&mut prefix).map_err(|error| self.lost(error))?;
         let bytes = frame::frame_len(prefix, ANSWER_BYTES_MAX)
             .map_err(|error| self.malformed(pending.api, &error))?;
-        // Grows as bytes come: nothing is reserved for a length that may be a lie.
+        // The buffer grows as bytes arrive, because the length prefix is not trusted.
         let mut answer = Vec::new();
         (&mut self.stream).take(bytes as u64).read_to_end(&mut answer).map_err(|error| self.lost(error))?;
         if answer.len() < bytes {
@@ -134,7 +134,7 @@ impl Connection {
         let correlation_id = frame::decode_response_head(&mut reader, pending.api, pending.version)
             .map_err(|error| self.malformed(pending.api, &error))?;
         if correlation_id != pending.correlation_id {
-            let why = format!("an answer to request {correlation_id} instead of {}", pending.correlation_id);
+            let why = format!("received a response with correlation ID {correlation_id} instead of {}", pending.correlation_id);
             return Err(self.malformed(pending.api, &why));
         }
         let head_bytes = answer.len() - reader.remaining();
@@ -163,7 +163,7 @@ impl Connection {
 }
 
 fn connect(address: &str, timeout: Duration) -> io::Result<TcpStream> {
-    let mut failed = io::Error::other("the name has no address");
+    let mut failed = io::Error::other("the host name resolves to no address");
     for candidate in address.to_socket_addrs()? {
         match TcpStream::connect_timeout(&candidate, timeout) {
             Ok(stream) => {

@@ -1,4 +1,4 @@
-//! What can go wrong between a command and a broker.
+//! Errors of the command line's Kafka client, and the hints shown with them.
 
 use std::io;
 use std::time::Duration;
@@ -11,11 +11,11 @@ use crate::cli::failure::Failure;
 pub(crate) enum ClientError {
     #[error("cannot reach a broker at {address}: {source}")]
     Unreachable { address: String, source: io::Error },
-    #[error("the connection to {address} broke: {source}")]
+    #[error("lost the connection to {address}: {source}")]
     Lost { address: String, source: io::Error },
-    #[error("{address} did not answer within {} s", .timeout.as_secs_f64())]
+    #[error("{address} did not respond within {} s", .timeout.as_secs_f64())]
     Silent { address: String, timeout: Duration },
-    #[error("the broker at {address} does not serve {api} in a version known here")]
+    #[error("the broker at {address} does not support {api} in any version that this client supports")]
     Unserved { address: String, api: &'static str },
     #[error("{address}, {api}: {why}")]
     Malformed { address: String, api: &'static str, why: String },
@@ -28,7 +28,7 @@ pub(crate) enum ClientError {
 }
 
 impl ClientError {
-    /// `Ok` if the code says so.
+    /// Converts a response's error code to a result. `what` describes the operation for the error message.
     pub(crate) fn check(code: i16, message: Option<&str>, what: impl FnOnce() -> String) -> Result<(), Self> {
         match ErrorCode(code) {
             ErrorCode::NONE => Ok(()),
@@ -43,7 +43,7 @@ impl ClientError {
         }
     }
 
-    /// Whether the same may work a moment later, with fresh metadata.
+    /// Whether the request may succeed when it is retried with fresh metadata.
     pub(crate) fn is_retriable(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Lost { .. } | Self::Silent { .. } => true,
@@ -55,7 +55,7 @@ impl ClientError {
         }
     }
 
-    /// Whether nothing more can be said over that connection.
+    /// Whether the connection is unusable after this error.
     pub(crate) fn ends_the_connection(&self) -> bool {
         matches!(self, Self::Lost { .. } | Self::Silent { .. } | Self::Malformed { .. })
     }
@@ -67,22 +67,24 @@ impl From<ClientError> for Failure {
         let (failure, next) = match error {
             ClientError::Unreachable { .. } => (
                 Self::unreachable(text),
-                "start a broker with `millstream start --dev`, or name one with --bootstrap HOST:PORT"
+                "start a broker with `millstream start --dev`, or specify one with --bootstrap HOST:PORT"
                     .to_owned(),
             ),
             ClientError::Lost { .. } => (
                 Self::unreachable(text),
-                "does the listener want TLS or a login? --command-config FILE has them; the broker's log says more"
+                "if the listener requires TLS or SASL, pass the client settings with --command-config \
+                 FILE; the broker's log has details"
                     .to_owned(),
             ),
             ClientError::Silent { .. } => (
                 Self::unreachable(text),
-                "check the broker's log, or give it longer with --timeout SECONDS".to_owned(),
+                "check the broker's log, or increase --timeout SECONDS".to_owned(),
             ),
             ClientError::NoSuchTopic(name) => (
                 Self::failed(text),
                 format!(
-                    "`millstream topic list` shows what there is; `millstream topic create {name}` makes it"
+                    "list the topics with `millstream topic list`, or create this one with `millstream \
+                     topic create {name}`"
                 ),
             ),
             ClientError::Refused { code, .. } => match next_step(code) {
@@ -96,28 +98,31 @@ impl From<ClientError> for Failure {
     }
 }
 
-/// For what people meet most.
+/// Returns a hint for the most common error codes.
 fn next_step(code: ErrorCode) -> Option<&'static str> {
     Some(match code {
-        ErrorCode::TOPIC_ALREADY_EXISTS => "`millstream topic describe` shows it; --if-not-exists accepts it",
+        ErrorCode::TOPIC_ALREADY_EXISTS => "inspect it with `millstream topic describe`, or ignore this error with --if-not-exists",
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
-            "`millstream topic create` makes it, or says why not; so does the broker's log, if it may make topics by itself"
+            "create it with `millstream topic create`; if automatic topic creation is enabled, the \
+             broker's log shows why it failed"
         }
         ErrorCode::INVALID_REPLICATION_FACTOR => {
-            "a topic cannot have more replicas than there are brokers; leave --replication-factor out for the default"
+            "a topic cannot have more replicas than there are brokers; omit --replication-factor to use \
+             the default"
         }
-        ErrorCode::INVALID_CONFIG => "`millstream config get` with --all shows what can be set",
+        ErrorCode::INVALID_CONFIG => "list the valid settings with `millstream config get` and --all",
         ErrorCode::INVALID_TOPIC_EXCEPTION => "use up to 249 of the characters a-z A-Z 0-9 . _ -",
         ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE => {
-            "send less at once with --batch-bytes, or raise the topic's max.message.bytes"
+            "reduce --batch-bytes, or raise the topic's max.message.bytes"
         }
         ErrorCode::NOT_ENOUGH_REPLICAS | ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND => {
-            "too few replicas are in sync for acks=all; bring brokers back or see the topic's min.insync.replicas"
+            "the ISR is too small for acks=all; restart the missing brokers or check the topic's \
+             min.insync.replicas"
         }
         ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
-            "ask for an ACL that allows this"
+            "an administrator must add an ACL that allows this operation"
         }
-        ErrorCode::KAFKA_STORAGE_ERROR => "the disk failed or is full; see the broker's log",
+        ErrorCode::KAFKA_STORAGE_ERROR => "the disk has failed or is full; see the broker's log",
         ErrorCode::LEADER_NOT_AVAILABLE => {
             "`millstream topic describe` shows which partitions have no leader"
         }

@@ -1,4 +1,4 @@
-//! Groups as their coordinators tell of them.
+//! Requests to group coordinators: list, describe and delete groups, and fetch and commit offsets.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +10,11 @@ use protocol::primitives::Reader;
 
 use super::{Client, ClientError, To};
 
-/// One group among others.
+/// One entry of a ListGroups response.
 #[derive(Clone, Debug)]
 pub(crate) struct Listed {
     pub(crate) name: String,
-    /// `classic`, `consumer` ...; empty where the broker is too old to tell.
+    /// The group type, such as `classic` or `consumer`. Empty if the broker is too old to report it.
     pub(crate) kind: String,
     pub(crate) protocol_type: String,
     pub(crate) state: String,
@@ -26,7 +26,7 @@ pub(crate) struct Listed {
 pub(crate) struct Group {
     pub(crate) kind: &'static str,
     pub(crate) state: String,
-    /// The protocol that its members agreed on, or its assignor.
+    /// The protocol that the members selected, or the server-side assignor.
     pub(crate) assignor: String,
     pub(crate) coordinator: i32,
     pub(crate) members: Vec<Member>,
@@ -38,52 +38,52 @@ pub(crate) struct Member {
     pub(crate) instance: Option<String>,
     pub(crate) client_id: String,
     pub(crate) host: String,
-    /// None: not what consumers are assigned.
+    /// `None` if the assignment is not in the consumer protocol's format.
     pub(crate) partitions: Option<Places>,
 }
 
 /// Partitions by topic.
 pub(crate) type Places = BTreeMap<String, Vec<i32>>;
 
-/// What a group has committed, by topic and partition.
+/// A group's committed offsets, by topic and partition.
 pub(crate) type Committed = BTreeMap<String, BTreeMap<i32, i64>>;
 
 const GROUP: i8 = 0;
 
-/// The newest versions that name one group, and topics by their names.
+/// The highest API versions that address a single group and identify topics by name.
 const FIND_ONE_MAX: i16 = 3;
 const FETCH_ONE_MAX: i16 = 7;
 const COMMIT_BY_NAME_MAX: i16 = 9;
 
-/// Who commits from outside: no member, so the group must be empty.
+/// The generation for a commit by a non-member, which succeeds only if the group is empty.
 const NO_GENERATION: i32 = -1;
 
 impl Client {
-    /// The node that a group lives on.
+    /// Returns the node ID of the group's coordinator.
     pub(crate) fn coordinator(&mut self, group: &str) -> Result<i32, ClientError> {
         self.find_coordinator(group, GROUP)
     }
 
-    /// The node that keeps what a name stands for, by Kafka's kinds of names.
+    /// Returns the node ID of the coordinator for a group or transactional ID, depending on `key_type`.
     pub(super) fn find_coordinator(&mut self, name: &str, key_type: i8) -> Result<i32, ClientError> {
         let request = FindCoordinatorRequest { key: name.to_owned(), key_type, ..Default::default() };
         let found: FindCoordinatorResponse = self.ask(To::Any, &request, FIND_ONE_MAX)?;
-        let what = || format!("coordinator of {name}");
+        let what = || format!("cannot find the coordinator of {name}");
         ClientError::check(found.error_code, found.error_message.as_deref(), what)?;
         self.brokers.insert(found.node_id, super::address_of(&found.host, found.port));
         Ok(found.node_id)
     }
 
-    /// All groups of all brokers, by name.
+    /// Lists the groups of all brokers, sorted by name.
     pub(crate) fn groups(&mut self) -> Result<Vec<Listed>, ClientError> {
-        // For the brokers.
+        // Refresh the list of brokers.
         self.topics()?;
         let nodes: Vec<i32> = self.brokers.keys().copied().collect();
         let mut groups = Vec::new();
         for node in nodes {
             let answer: ListGroupsResponse =
                 self.ask(To::Node(node), &ListGroupsRequest::default(), i16::MAX)?;
-            ClientError::check(answer.error_code, None, || format!("groups of node {node}"))?;
+            ClientError::check(answer.error_code, None, || format!("cannot list the groups of node {node}"))?;
             groups.extend(answer.groups.into_iter().map(|group| Listed {
                 name: group.group_id,
                 kind: group.group_type.to_lowercase(),
@@ -96,7 +96,7 @@ impl Client {
         Ok(groups)
     }
 
-    /// A group of either protocol; None if there is none of that name.
+    /// Describes a classic or consumer group. Returns `None` if it does not exist.
     pub(crate) fn group(&mut self, name: &str) -> Result<Option<Group>, ClientError> {
         let coordinator = self.coordinator(name)?;
         match self.consumer_group(name, coordinator) {
@@ -142,7 +142,7 @@ impl Client {
         let request = DescribeGroupsRequest { groups: vec![name.to_owned()], ..Default::default() };
         let answer: DescribeGroupsResponse = self.ask(To::Node(coordinator), &request, i16::MAX)?;
         let Some(group) = answer.groups.into_iter().next() else { return Ok(None) };
-        // Before version 6 a group that is not there is described as dead.
+        // Before version 6, a group that does not exist is described as Dead.
         if ErrorCode(group.error_code) == ErrorCode::GROUP_ID_NOT_FOUND || group.group_state == "Dead" {
             return Ok(None);
         }
@@ -165,7 +165,7 @@ impl Client {
         }))
     }
 
-    /// All that a group has committed.
+    /// Fetches all committed offsets of a group.
     pub(crate) fn committed(&mut self, group: &str) -> Result<Committed, ClientError> {
         let coordinator = self.coordinator(group)?;
         let request = OffsetFetchRequest { group_id: group.to_owned(), topics: None, ..Default::default() };
@@ -183,7 +183,7 @@ impl Client {
         Ok(committed)
     }
 
-    /// Commits from outside, for a group that nobody is in.
+    /// Commits offsets as a non-member. The group must be empty.
     pub(crate) fn commit(&mut self, group: &str, offsets: &Committed) -> Result<(), ClientError> {
         let coordinator = self.coordinator(group)?;
         let partition = |(index, offset): (&i32, &i64)| OffsetCommitRequestPartition {
@@ -214,7 +214,7 @@ impl Client {
         Ok(())
     }
 
-    /// Deletes a group that nobody is in, with its offsets.
+    /// Deletes an empty group and its offsets.
     pub(crate) fn delete_group(&mut self, group: &str) -> Result<(), ClientError> {
         let coordinator = self.coordinator(group)?;
         let request = DeleteGroupsRequest { groups_names: vec![group.to_owned()] };
@@ -224,7 +224,7 @@ impl Client {
     }
 }
 
-/// What a leader has assigned to a member, if it is what leaders of consumers write.
+/// Decodes a member's assignment. Returns `None` if it is not in the consumer protocol's format.
 fn assigned(assignment: &Bytes) -> Option<Places> {
     if assignment.is_empty() {
         return Some(Places::new());

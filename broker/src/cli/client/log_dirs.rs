@@ -1,4 +1,4 @@
-//! Data directories as their brokers describe them.
+//! The DescribeLogDirs and AlterReplicaLogDirs requests.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,13 @@ use protocol::messages::{
 use super::cluster::Place;
 use super::{Client, ClientError, To};
 
-/// A partition, and whether its move begins.
+/// A partition's name, and whether its move was started.
 type Begun = (String, Result<(), ClientError>);
 
 impl Client {
-    /// Those of each broker, with all partitions.
+    /// Describes the log directories of every broker, with all partitions.
     pub(crate) fn log_dirs(&mut self) -> Result<Vec<(i32, Vec<DescribeLogDirsResult>)>, ClientError> {
-        // For the brokers.
+        // Refresh the list of brokers.
         self.topics()?;
         let nodes: Vec<i32> = self.brokers.keys().copied().collect();
         let mut described = Vec::new();
@@ -28,7 +28,7 @@ impl Client {
         Ok(described)
     }
 
-    /// Those of one broker, with all partitions or the named ones.
+    /// Describes the log directories of one broker, with all partitions or only the given ones.
     pub(crate) fn log_dirs_of(
         &mut self,
         node: i32,
@@ -51,7 +51,7 @@ impl Client {
         Ok(answer.results)
     }
 
-    /// Has a node move partitions to one of its directories.
+    /// Starts moving partitions to the log directory `to` on `node`.
     pub(crate) fn move_logs(
         &mut self,
         node: i32,
@@ -67,7 +67,7 @@ impl Client {
         for topic in answer.results {
             for partition in topic.partitions {
                 let name = format!("{}-{}", topic.topic_name, partition.partition_index);
-                let checked = ClientError::check(partition.error_code, None, || format!("{name} to {to}"));
+                let checked = ClientError::check(partition.error_code, None, || format!("cannot move {name} to {to}"));
                 begun.push((name, checked));
             }
         }

@@ -1,4 +1,4 @@
-//! A command logs in, and again before the broker has had enough of it.
+//! SASL authentication for commands, including re-authentication before the session expires.
 
 use std::time::{Duration, Instant};
 
@@ -16,11 +16,11 @@ use crate::security::client;
 
 pub(super) struct Login {
     with: ClientLogin,
-    /// When it has to be done again; none: never.
+    /// When to re-authenticate. `None` if the session does not expire.
     due: Option<Instant>,
 }
 
-/// Since which messages come in requests.
+/// The SaslHandshake version from which SASL messages are wrapped in SaslAuthenticate requests.
 const HANDSHAKE: i16 = 1;
 
 impl Login {
@@ -34,14 +34,14 @@ impl Login {
 }
 
 impl Connection {
-    /// If there is anything to log in with.
+    /// Authenticates with SASL. Does nothing if no credentials are configured.
     pub(super) fn log_in(&mut self) -> Result<(), ClientError> {
         let Some(with) = self.login.as_ref().map(|login| login.with.clone()) else { return Ok(()) };
         let mechanism = with.mechanism.name();
         let request = SaslHandshakeRequest { mechanism: mechanism.to_owned() };
         let pending = self.write(ApiKey::SaslHandshake, HANDSHAKE, &request)?;
         let answer: SaslHandshakeResponse = self.receive(&pending)?;
-        let offered = || format!("a login by {mechanism}; there are {}", answer.mechanisms.join(", "));
+        let offered = || format!("SASL handshake for {mechanism} failed (the broker offers {})", answer.mechanisms.join(", "));
         ClientError::check(answer.error_code, None, offered)?;
         let (mut client, mut next) = client::Client::new(&with, nonce());
         let lasts_ms = loop {
@@ -69,17 +69,17 @@ impl Connection {
         let request = SaslAuthenticateRequest { auth_bytes: message.into() };
         let pending = self.write(api, api.versions().1.min(served), &request)?;
         let answer: SaslAuthenticateResponse = self.receive(&pending)?;
-        let what = || format!("a login by {mechanism}");
+        let what = || format!("{mechanism} authentication failed");
         ClientError::check(answer.error_code, answer.error_message.as_deref(), what)?;
         Ok(answer)
     }
 }
 
-/// After which part of a session its client logs in anew, as Kafka's clients do.
+/// The fraction of the session lifetime after which the client re-authenticates, as in Kafka's clients.
 const SHARE_OF_SESSION: f64 = 0.85;
 
 fn nonce() -> String {
     let mut bytes = [0; 24];
-    getrandom(&mut bytes, GetRandomFlags::empty()).expect("Linux has random bytes once it runs");
+    getrandom(&mut bytes, GetRandomFlags::empty()).expect("getrandom does not fail once Linux has booted");
     STANDARD_NO_PAD.encode(bytes)
 }

@@ -1,4 +1,4 @@
-//! Quotas of users, clients and addresses.
+//! Describes and alters the quotas of users, client IDs and IP addresses.
 
 use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use protocol::messages::describe_client_quotas_request::ComponentData;
@@ -13,7 +13,7 @@ pub(crate) const USERS: &str = "user";
 pub(crate) const CLIENTS: &str = "client-id";
 pub(crate) const IPS: &str = "ip";
 
-/// Pairs of one of these and a name; no name stands for all others.
+/// A quota entity: pairs of entity type and name. A name of `None` means the default entity.
 pub(crate) type Entity = Vec<(String, Option<String>)>;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -23,12 +23,12 @@ pub(crate) struct Quota {
     pub(crate) value: f64,
 }
 
-/// How DescribeClientQuotas matches a name, and all others.
+/// The DescribeClientQuotas match types for an exact name and for the default entity.
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 
 impl Client {
-    /// Those in which all parts of `entity` have a place.
+    /// Returns the quotas of all entities that contain every component of `entity`.
     pub(crate) fn quotas(&mut self, entity: &Entity) -> Result<Vec<Quota>, ClientError> {
         let component = |(kind, name): &(String, Option<String>)| ComponentData {
             entity_type: kind.clone(),
@@ -45,7 +45,7 @@ impl Client {
         })?;
         let mut quotas = Vec::new();
         for entry in answer.entries.unwrap_or_default() {
-            // Users first, as people say it.
+            // Sort the user before the client ID, which is the customary order.
             let mut entity: Entity =
                 entry.entity.into_iter().map(|it| (it.entity_type, it.entity_name)).collect();
             entity.sort_by(|a, b| b.0.cmp(&a.0));

@@ -1,4 +1,4 @@
-//! Partitions on their way to other brokers, and who leads them there.
+//! Partition reassignments and preferred leader elections.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ pub(crate) struct Reassignment {
     pub(crate) removing: Vec<i32>,
 }
 
-/// The first of a partition's replicas, if it is in sync.
+/// The election type that elects a partition's first replica, if it is in the ISR.
 const PREFERRED: i8 = 0;
 
 impl Client {
@@ -27,7 +27,7 @@ impl Client {
         let request = ListPartitionReassignmentsRequest { timeout_ms: self.timeout_ms(), topics: None };
         let answer: ListPartitionReassignmentsResponse = self.ask(To::Any, &request, i16::MAX)?;
         ClientError::check(answer.error_code, answer.error_message.as_deref(), || {
-            "cannot tell which partitions are on their way".to_owned()
+            "cannot list partition reassignments".to_owned()
         })?;
         let mut found = BTreeMap::new();
         for topic in answer.topics {
@@ -39,7 +39,8 @@ impl Client {
         Ok(found)
     }
 
-    /// Has partitions go to the named brokers, or takes back what is under way where none are named. Which did not begin.
+    /// Reassigns partitions to the given replicas, or cancels the reassignment where the replicas are `None`.
+    /// Returns the partitions that failed.
     pub(crate) fn reassign(
         &mut self,
         wanted: &BTreeMap<Place, Option<Vec<i32>>>,
@@ -73,7 +74,7 @@ impl Client {
         Ok(failed)
     }
 
-    /// Has the first replica of each partition lead it. Which it does not.
+    /// Runs a preferred leader election for each partition. Returns the errors of those that failed.
     pub(crate) fn elect_preferred(&mut self, places: &[Place]) -> Result<Vec<ClientError>, ClientError> {
         let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
         for (topic, index) in places {

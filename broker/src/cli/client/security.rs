@@ -1,4 +1,4 @@
-//! `--command-config`: how a client shows who it is, and whom it trusts, in the words of Kafka's clients.
+//! `--command-config`: the client's TLS and SASL settings, read from Kafka's client properties.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -17,14 +17,14 @@ use crate::transport::failure::explain_io;
 use crate::transport::settings::SslSettings;
 use crate::transport::sides;
 
-/// What holds for all connections of a command. By default there is nothing to show.
+/// The security settings for all connections of a command. The default is plaintext without authentication.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Security {
     tls: Option<Arc<ClientConfig>>,
     pub(super) login: Option<ClientLogin>,
 }
 
-/// A connection as the rest of the client uses it.
+/// A plaintext or TLS stream.
 pub(super) enum Stream {
     Plain(TcpStream),
     Encrypted(Box<StreamOwned<ClientConnection, TcpStream>>),
@@ -42,10 +42,10 @@ impl Security {
     fn of(said: &BTreeMap<String, String>) -> Result<Self, String> {
         let protocol = said.get("security.protocol").map_or("PLAINTEXT", |text| text.trim());
         let protocol = SecurityProtocol::from_name(protocol)
-            .ok_or_else(|| format!("`security.protocol`: {protocol} is none"))?;
+            .ok_or_else(|| format!("`security.protocol`: {protocol} is not a valid security protocol"))?;
         let tls = protocol.is_encrypted().then(|| client_side(said)).transpose()?;
         let login = protocol.wants_login().then(|| {
-            // Kafka: its clients' default.
+            // Kafka: GSSAPI is the clients' default mechanism.
             let mechanism = said.get("sasl.mechanism").map_or("GSSAPI", |text| text.trim());
             match Mechanism::from_name(mechanism) {
                 Some(Mechanism::OauthBearer) => Ok(ClientLogin::bearer(bearer::token(said)?)),
@@ -55,7 +55,7 @@ impl Security {
         Ok(Self { tls, login: login.transpose()? })
     }
 
-    /// `address`: as the broker is named, which its certificate has to bear out.
+    /// Wraps the stream in TLS, if configured. The broker's certificate must match the host in `address`.
     pub(super) fn over(&self, stream: TcpStream, address: &str) -> io::Result<Stream> {
         let Some(config) = &self.tls else { return Ok(Stream::Plain(stream)) };
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
@@ -67,7 +67,7 @@ impl Security {
 }
 
 fn client_side(said: &BTreeMap<String, String>) -> Result<Arc<ClientConfig>, String> {
-    // Kafka: names are compared unless that is turned off by an empty value.
+    // Kafka: host names are verified unless the setting is empty.
     let default = |name: &str| (name == "ssl.endpoint.identification.algorithm").then(|| "https".to_owned());
     let settings = SslSettings::of(|name| said.get(name).cloned().or_else(|| default(name)));
     let settings = settings.map_err(|(setting, why)| format!("`{setting}`: {why}"))?;

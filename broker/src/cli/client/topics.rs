@@ -1,4 +1,4 @@
-//! Topics as the cluster's metadata shows them, and the offsets of their partitions.
+//! Queries topic metadata and partition offsets.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,19 +13,19 @@ use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, MetadataReques
 
 use super::{Client, ClientError, To, address_of};
 
-/// Timestamps that ListOffsets takes for ends of the log.
+/// The special ListOffsets timestamps for the end and the start of the log.
 pub(crate) const LATEST: i64 = -1;
 pub(crate) const EARLIEST: i64 = -2;
 
-/// A topic that was made a moment ago may not be known everywhere yet.
+/// How long to wait for the metadata of a newly created topic to reach the broker.
 const PATIENCE_FOR_NEWS: Duration = Duration::from_millis(500);
 const PATIENCE_FOR_CREATION: Duration = Duration::from_secs(5);
 
-/// What to do about a topic that is not there.
+/// What to do if a topic does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Missing {
     Fails,
-    /// The broker makes it, if it is configured so.
+    /// The broker creates the topic, if automatic creation is enabled.
     IsCreated,
 }
 
@@ -45,16 +45,16 @@ impl Isolation {
     }
 }
 
-/// By partition. Each succeeds or fails by itself.
+/// Offsets by partition. Each partition succeeds or fails independently.
 pub(crate) type Offsets = BTreeMap<i32, Result<i64, ClientError>>;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Topic {
     pub(crate) name: String,
-    /// Zero where the broker is too old to have ids.
+    /// Zero if the broker is too old to support topic IDs.
     pub(crate) id: Uuid,
     pub(crate) is_internal: bool,
-    /// By index.
+    /// Sorted by index.
     pub(crate) partitions: Vec<Partition>,
 }
 
@@ -73,7 +73,7 @@ impl Topic {
         self.partitions.iter().find(|partition| partition.index == index)
     }
 
-    /// Who leads a partition; an error that passes if nobody does.
+    /// Returns the partition's leader, or a retriable error if it has none.
     pub(crate) fn leader(&self, index: i32) -> Result<i32, ClientError> {
         let refused =
             |code| ClientError::Refused { what: format!("{} [{index}]", self.name), code, message: None };
@@ -82,24 +82,25 @@ impl Topic {
         partition.leader.ok_or_else(|| refused(ErrorCode::LEADER_NOT_AVAILABLE))
     }
 
-    /// The newest version in which this topic can be named: ids took the place of names.
+    /// Returns the highest API version that can address this topic. Versions from `ids_from` on require a
+    /// topic ID.
     pub(crate) fn version_max(&self, ids_from: i16) -> i16 {
         if self.id.is_zero() { ids_from - 1 } else { i16::MAX }
     }
 }
 
 impl Client {
-    /// All topics, by name.
+    /// Returns all topics, sorted by name.
     pub(crate) fn topics(&mut self) -> Result<Vec<Topic>, ClientError> {
         let answer = self.metadata(None, Missing::Fails)?;
-        // A topic that is deleted right now is listed with an error and no partitions.
+        // A topic that is being deleted is listed with an error and no partitions.
         let whole = answer.topics.into_iter().filter(|topic| topic.error_code == 0);
         let mut topics: Vec<Topic> = whole.filter_map(Topic::of).collect();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
     }
 
-    /// One topic. Waits a little for one that the cluster does not know yet.
+    /// Returns one topic, waiting briefly if the broker does not know it yet.
     pub(crate) fn topic(&mut self, name: &str, missing: Missing) -> Result<Topic, ClientError> {
         let started = Instant::now();
         let patience = match missing {
@@ -126,7 +127,7 @@ impl Client {
         Topic::of(found).ok_or_else(unknown)
     }
 
-    /// Learns which brokers there are.
+    /// Refreshes the list of brokers.
     pub(crate) fn meet_brokers(&mut self) -> Result<(), ClientError> {
         self.ask_metadata(Some(Vec::new()), Missing::Fails).map(|_| ())
     }
@@ -154,8 +155,8 @@ impl Client {
         Ok(answer)
     }
 
-    /// The offset of the first record that is not older, or of an end of the log, for each partition with its own
-    /// timestamp. -1 where no record is so young.
+    /// Returns, for each partition, the offset of the first record at or after its timestamp, or the start or
+    /// end of the log. The offset is -1 if no record is that recent.
     pub(crate) fn offsets(
         &mut self,
         topic: &Topic,
@@ -180,7 +181,7 @@ impl Client {
             let asked: Vec<i32> = partitions.iter().map(|partition| partition.partition_index).collect();
             match self.ask_offsets(topic, leader, partitions, isolation) {
                 Ok(offsets) => found.extend(offsets),
-                // Told once per leader; the other partitions wait for the same broker.
+                // Report the error once per leader, because the other partitions depend on the same broker.
                 Err(error) => found.extend(asked.first().map(|index| (*index, Err(error)))),
             }
         }

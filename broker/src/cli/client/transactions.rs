@@ -1,4 +1,4 @@
-//! Transactions as their coordinators know them, and as partitions do.
+//! Queries and ends transactions, through their coordinators and through partition leaders.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -15,7 +15,7 @@ use protocol::partitioner::partition_of_coordinator;
 use super::{Client, ClientError, To, Topic};
 use crate::config::transactions::TRANSACTIONS_TOPIC;
 
-/// A transactional id among others.
+/// One entry of a ListTransactions response.
 #[derive(Clone, Debug)]
 pub(crate) struct ListedId {
     pub(crate) id: String,
@@ -34,7 +34,7 @@ pub(crate) struct Open {
     pub(crate) producer_epoch: i16,
     pub(crate) coordinator_epoch: i32,
     pub(crate) start_offset: i64,
-    /// When its producer wrote last.
+    /// The timestamp of the producer's last write.
     pub(crate) last_ms: i64,
 }
 
@@ -45,17 +45,18 @@ impl Open {
 }
 
 const TRANSACTION: i8 = 1;
-/// The last version of Fetch that names topics.
+/// The last Fetch version that identifies topics by name.
 const FETCH_BY_NAME: i16 = 12;
 const FETCH_BYTES_MAX: i32 = 4 << 20;
 
-/// Who only shuts others out has no transaction of its own.
+/// The transaction timeout sent when fencing a producer. The value is arbitrary, because no transaction is
+/// started.
 const FENCE_TIMEOUT_MS: i32 = 60_000;
 
 impl Client {
-    /// All that any coordinator knows, by name. Of the given state, if one is.
+    /// Lists the transactional IDs of all coordinators, sorted by name and optionally filtered by state.
     pub(crate) fn transactional_ids(&mut self, state: Option<&str>) -> Result<Vec<ListedId>, ClientError> {
-        // For the brokers.
+        // Refresh the list of brokers.
         self.topics()?;
         let nodes: Vec<i32> = self.brokers.keys().copied().collect();
         let state_filters: Vec<String> = state.into_iter().map(str::to_owned).collect();
@@ -76,8 +77,9 @@ impl Client {
         Ok(ids)
     }
 
-    /// As [`Client::transactional_ids`], or an error if any could be missing: ListTransactions leaves out, without a
-    /// word, the ids of a partition that has no coordinator and those that the caller may not see.
+    /// Like [`Client::transactional_ids`], but fails if the list could be incomplete. ListTransactions
+    /// silently omits the IDs of partitions without a coordinator, and IDs that the caller is not authorized
+    /// to describe.
     pub(crate) fn all_transactional_ids(&mut self) -> Result<Vec<ListedId>, ClientError> {
         let before = self.check_coordinators()?;
         let ids = self.transactional_ids(None)?;
@@ -88,7 +90,7 @@ impl Client {
         Ok(ids)
     }
 
-    /// None if no transaction was ever begun.
+    /// Returns the transaction state topic, or `None` if no transaction was ever started.
     pub(crate) fn transactions_topic(&mut self) -> Result<Option<Topic>, ClientError> {
         match self.topic(TRANSACTIONS_TOPIC, super::Missing::Fails) {
             Err(ClientError::NoSuchTopic(_)) => Ok(None),
@@ -96,7 +98,8 @@ impl Client {
         }
     }
 
-    /// Asks each partition's coordinator about an id that would be its own. Returns their leader epochs.
+    /// Checks that every partition's coordinator is available, by describing a probe ID that maps to the
+    /// partition. Returns the partitions' leader epochs.
     fn check_coordinators(&mut self) -> Result<Vec<i32>, ClientError> {
         let Some(topic) = self.transactions_topic()? else { return Ok(Vec::new()) };
         let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
@@ -109,7 +112,8 @@ impl Client {
         }
         for (index, id) in probes {
             let what = || {
-                format!("cannot tell what hangs without the coordinator of {TRANSACTIONS_TOPIC} [{index}]")
+                format!("cannot detect hanging transactions without the coordinator of {TRANSACTIONS_TOPIC} \
+                     [{index}]")
             };
             let code = ErrorCode::LEADER_NOT_AVAILABLE;
             let leader = topic.leader(index).map_err(|_| ClientError::Refused {
@@ -127,7 +131,7 @@ impl Client {
         Ok(topic.partitions.iter().map(|partition| partition.leader_epoch).collect())
     }
 
-    /// Batches from an offset on, committed or not, and the high watermark.
+    /// Fetches batches from `fetch_offset` on, including uncommitted ones. Also returns the high watermark.
     pub(crate) fn batches_from(
         &mut self,
         leader: i32,
@@ -157,7 +161,7 @@ impl Client {
         Ok((found.records.unwrap_or_default(), found.high_watermark))
     }
 
-    /// None if its coordinator knows no such id.
+    /// Describes a transactional ID. Returns `None` if its coordinator does not know it.
     pub(crate) fn transaction(&mut self, id: &str) -> Result<Option<TransactionState>, ClientError> {
         let coordinator = self.find_coordinator(id, TRANSACTION)?;
         let request = DescribeTransactionsRequest { transactional_ids: vec![id.to_owned()] };
@@ -170,7 +174,7 @@ impl Client {
         Ok(Some(found))
     }
 
-    /// Aborts what a producer has open, and shuts it out.
+    /// Fences a producer, which aborts its open transaction.
     pub(crate) fn fence_producer(&mut self, id: &str) -> Result<(), ClientError> {
         let coordinator = self.find_coordinator(id, TRANSACTION)?;
         let request = InitProducerIdRequest {
@@ -182,7 +186,7 @@ impl Client {
         ClientError::check(answer.error_code, None, || format!("producer of {id}"))
     }
 
-    /// What is open in the partitions of a topic whose leaders tell.
+    /// Returns the open transactions in those partitions of a topic that have a leader.
     pub(crate) fn open_transactions(&mut self, topic: &Topic) -> Result<Vec<Open>, ClientError> {
         let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
         for partition in &topic.partitions {
@@ -216,7 +220,8 @@ impl Client {
         Ok(open)
     }
 
-    /// Writes the end that nobody else will write.
+    /// Writes a commit or abort marker directly to the partition, for a transaction that no coordinator will
+    /// end.
     pub(crate) fn end_in_partition(&mut self, open: &Open, is_commit: bool) -> Result<(), ClientError> {
         let topics =
             vec![WritableTxnMarkerTopic { name: open.topic.clone(), partition_indexes: vec![open.index] }];
@@ -241,7 +246,7 @@ impl Client {
     }
 }
 
-/// Milliseconds since 1970.
+/// Returns the current Unix time in milliseconds.
 pub(crate) fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)

@@ -1,4 +1,4 @@
-//! Users and what is kept of their passwords.
+//! Describes and alters the SCRAM credentials of users.
 
 use std::num::NonZeroU32;
 
@@ -47,7 +47,7 @@ impl Client {
         Ok(answer.results)
     }
 
-    /// The password itself stays here.
+    /// Sets a user's SCRAM credential. Only the salted password is sent to the broker.
     pub(crate) fn set_password(
         &mut self,
         name: &str,
@@ -56,7 +56,7 @@ impl Client {
         iterations: NonZeroU32,
     ) -> Result<(), ClientError> {
         let mut random = [0; _];
-        getrandom(&mut random, GetRandomFlags::empty()).expect("Linux has random bytes once it runs");
+        getrandom(&mut random, GetRandomFlags::empty()).expect("getrandom does not fail once Linux has booted");
         let salt = salt(random);
         let salted_password = salted_password(hash, password, &salt, iterations);
         let upsertion = ScramCredentialUpsertion {

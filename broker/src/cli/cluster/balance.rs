@@ -1,4 +1,4 @@
-//! `millstream cluster balance`: spreads what the brokers hold and lead, with little to copy.
+//! `millstream cluster balance`: evens out replicas and leaders across the brokers while moving little data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,32 +13,29 @@ use crate::cli::output::{Output, Table};
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "Watches how much is written to each partition. Every broker gets about its share of that and of the bytes on \
-disk, and leads about its share of the traffic and of the partitions. A broker within a \
-tenth of its share is left alone; replicas of a partition stay in as many racks as they are.
-
-Ctrl-C stops when what is under way has arrived; pressed once more it takes that back. The same command goes on from there.
-
-Examples:
-  millstream cluster balance --dry-run
-  millstream cluster balance --throttle 50000000
-  millstream cluster balance --without 3                 # before broker 3 is taken away"
+    after_help = "Measures the write rate of each partition, then gives every broker about an equal share of the \
+         write traffic and disk usage, and leadership of an equal share of the traffic and partitions. A \
+         broker within 10% of its share is left unchanged. A partition's replicas keep spanning at least \
+         as many racks as before.\n\nCtrl-C stops after the reassignments in progress have completed; a \
+         second Ctrl-C cancels them. Run the same command again to continue.\n\nExamples:\n  millstream \
+         cluster balance --dry-run\n  millstream cluster balance --throttle 50000000\n  millstream \
+         cluster balance --without 3                 # before removing broker 3"
 )]
 pub(crate) struct Arguments {
     #[command(flatten)]
     brokers: Brokers,
-    /// Leave nothing on this broker; may be repeated
+    /// Move all replicas off this broker; may be repeated
     #[arg(long, value_name = "BROKER")]
     without: Vec<i32>,
-    /// How long to watch what is written; with 0 only sizes count
+    /// How long to measure write traffic; with 0, only partition sizes are considered
     #[arg(long, value_name = "SECONDS", default_value_t = 10)]
     measure: u16,
     #[command(flatten)]
     consent: Consent,
-    /// No broker sends or fetches more for this, in bytes a second
+    /// Limit each broker's reassignment traffic, in bytes per second
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
     throttle: Option<u64>,
-    /// Only show the plan, for programs
+    /// Only print the plan, as JSON
     #[arg(long)]
     json: bool,
 }
@@ -47,7 +44,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = Client::connect(&arguments.brokers)?;
     let (mut survey, mut brokers) = look(&mut client, &arguments.without)?;
     if arguments.measure > 0 && brokers.len() > 1 {
-        eprintln!("millstream: watching for {} s what is written", arguments.measure);
+        eprintln!("millstream: measuring write traffic for {} s", arguments.measure);
         let traffic = traffic::measure(&mut client, Duration::from_secs(arguments.measure.into()))?;
         (survey, brokers) = look(&mut client, &arguments.without)?;
         survey.traffic = traffic;
@@ -60,7 +57,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return moves::json(&mut output, &planned);
     }
     if planned.is_empty() && misled.is_empty() {
-        output.line("The load is spread well: nothing is to move.")?;
+        output.line("The cluster is balanced: nothing to move.")?;
         return output.flush();
     }
     print(&mut output, &survey, &planned)?;
@@ -75,18 +72,20 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     steps::elect(&mut client, &misled)
 }
 
-/// The cluster and the brokers that share its load, unless this is no time to balance it.
+/// Returns the cluster's state and the brokers to balance across. Fails if the cluster cannot be balanced
+/// right now.
 fn look(client: &mut Client, without: &[i32]) -> Result<(Survey, Vec<i32>), Failure> {
     let survey = Survey::take_whole(client)?;
     if let Some(place) = survey.reassignments.keys().next() {
-        let next = "wait for it, or take it back with `millstream cluster move --cancel`";
-        return Err(Failure::failed(format!("{} is on its way", told(place))).next(next));
+        let next = "wait for it to complete, or cancel it with `millstream cluster move --cancel`";
+        return Err(Failure::failed(format!("{} is being reassigned", told(place))).next(next));
     }
     let brokers = staying(&survey, without)?;
     Ok((survey, brokers))
 }
 
-/// Those that share the load. One that is down is neither emptied nor filled without being told.
+/// Returns the brokers to balance across. Fails if a broker with replicas is down, unless it is listed in
+/// `without`.
 fn staying(survey: &Survey, without: &[i32]) -> Result<Vec<i32>, Failure> {
     let holders: BTreeSet<i32> = survey.partitions.values().flat_map(|it| &it.replicas).copied().collect();
     let known = |id: &i32| holders.contains(id) || survey.broker(*id).is_some();
@@ -95,14 +94,14 @@ fn staying(survey: &Survey, without: &[i32]) -> Result<Vec<i32>, Failure> {
     }
     let is_up = |id: i32| survey.broker(id).is_some_and(|broker| !broker.node.is_fenced);
     if let Some(id) = holders.iter().find(|id| !is_up(**id) && !without.contains(id)) {
-        let next = format!("start it, or give its partitions to the others with --without {id}");
+        let next = format!("start it, or move its partitions to the other brokers with --without {id}");
         return Err(Failure::failed(format!("broker {id} is down")).next(next));
     }
     let ids = survey.brokers.iter().map(|broker| broker.node.id);
     Ok(ids.filter(|id| is_up(*id) && !without.contains(id)).collect())
 }
 
-/// Partitions that stay where they are, and are led by another than their first replica.
+/// Returns the partitions that are not being moved and whose leader is not their preferred replica.
 fn misled(survey: &Survey, planned: &[Move]) -> Vec<Place> {
     let moved: BTreeSet<Place> = planned.iter().map(Move::place).collect();
     let stay = survey.partitions.iter().filter(|(place, _)| !moved.contains(*place));

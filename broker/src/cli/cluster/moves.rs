@@ -1,4 +1,4 @@
-//! What is to go where: computed, shown, and agreed to.
+//! Computes and prints a reassignment plan, and gets the user's confirmation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal, Write};
@@ -12,15 +12,15 @@ use crate::cli::client::cluster::Place;
 use crate::cli::failure::Failure;
 use crate::cli::output::{JSON_VERSION, Output, Table};
 
-/// Of one partition.
+/// The reassignment of one partition.
 #[derive(Clone, Serialize)]
 pub(super) struct Move {
     pub(super) topic: String,
     pub(super) partition: i32,
-    /// The first leads.
+    /// The current replicas. The first is the preferred leader.
     pub(super) before: Vec<i32>,
     pub(super) after: Vec<i32>,
-    /// Of one replica.
+    /// The size of one replica.
     pub(super) bytes: u64,
 }
 
@@ -30,10 +30,10 @@ struct Listing<'a> {
     moves: &'a [Move],
 }
 
-/// Whether to do it, and whether to ask first.
+/// The confirmation and dry-run options.
 #[derive(clap::Args)]
 pub(super) struct Consent {
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     yes: bool,
     /// Only show what would be done
@@ -46,7 +46,7 @@ impl Move {
         (self.topic.clone(), self.partition)
     }
 
-    /// Brokers that get a copy.
+    /// Returns the brokers that gain a replica.
     pub(super) fn arriving(&self) -> impl Iterator<Item = i32> {
         self.after.iter().copied().filter(|id| !self.before.contains(id))
     }
@@ -56,14 +56,15 @@ impl Move {
     }
 }
 
-/// Spreads partitions over brokers, each with that many replicas, or as many as it has. Only what changes.
+/// Distributes partitions across `brokers`, each with `replicas` replicas or its current number. Returns only
+/// the partitions that change.
 pub(super) fn spread(
     survey: &Survey,
     places: &[Place],
     brokers: &[i32],
     replicas: Option<usize>,
 ) -> Result<Vec<Move>, Failure> {
-    // Whoever is named twice is still one.
+    // Ignore duplicate broker IDs.
     let brokers: BTreeSet<i32> = brokers.iter().copied().collect();
     let hosts: Vec<plan::Broker> =
         brokers.into_iter().map(|id| host(survey, id)).collect::<Result<_, _>>()?;
@@ -77,8 +78,8 @@ pub(super) fn spread(
         let (place, needed) = (&places[too_few.partition], before[too_few.partition].replicas.len());
         let s = if needed == 1 { "" } else { "s" };
         let (place, there) = (told(place), hosts.len());
-        Failure::failed(format!("{place} has to lie on {needed} broker{s}, and only {there} may have it"))
-            .next("add a broker, or keep fewer replicas with `millstream cluster move --replicas`")
+        Failure::failed(format!("{place} needs {needed} broker{s} for its replicas, but only {there} can be used"))
+            .next("add a broker, or lower the replication factor with `millstream cluster move --replicas`")
     })?;
     let moves = places.iter().zip(after).map(|(place, after)| Move {
         topic: place.0.clone(),
@@ -104,15 +105,17 @@ fn host(survey: &Survey, id: i32) -> Result<plan::Broker, Failure> {
     }
 }
 
-/// Without a leader there is nobody to copy from, and the move would never end.
+/// Checks that each partition has a leader. Without one there is nothing to replicate from, and the move
+/// would never complete.
 fn has_source(survey: &Survey, moves: &[Move]) -> Result<(), Failure> {
     let is_led = |it: &Move| survey.partitions[&it.place()].leader.is_some();
     let Some(lost) = moves.iter().find(|it| !is_led(it)) else { return Ok(()) };
-    let text = format!("{} has no leader to copy it from", told(&lost.place()));
-    Err(Failure::failed(text).next(format!("bring back one of the brokers {} first", ids(&lost.before))))
+    let text = format!("{} has no leader to replicate from", told(&lost.place()));
+    Err(Failure::failed(text).next(format!("restart one of the brokers {} first", ids(&lost.before))))
 }
 
-/// What leaves a broker is still there when the first copies arrive, so it does not count as room.
+/// Checks the free space of the target brokers. Replicas that leave a broker do not count as free space,
+/// because they still exist when the new ones arrive.
 fn has_room(survey: &Survey, moves: &[Move]) -> Result<(), Failure> {
     let mut arriving: BTreeMap<i32, u64> = BTreeMap::new();
     for it in moves {
@@ -121,8 +124,8 @@ fn has_room(survey: &Survey, moves: &[Move]) -> Result<(), Failure> {
     for (id, bytes) in arriving {
         let free = survey.broker(id).and_then(|broker| broker.free_bytes).unwrap_or(u64::MAX);
         if bytes > free {
-            let text = format!("broker {id} would get {} and has room for {}", size(bytes), size(free));
-            return Err(Failure::failed(text).next("move less at once, or make room there"));
+            let text = format!("broker {id} would receive {} but has only {} of free space", size(bytes), size(free));
+            return Err(Failure::failed(text).next("move fewer partitions at once, or free up space on that broker"));
         }
     }
     Ok(())
@@ -143,14 +146,14 @@ pub(super) fn print(output: &mut Output<'_>, moves: &[Move]) -> Result<(), Failu
 }
 
 impl Consent {
-    /// Whether to go on. Somebody who was asked and refused is told so.
+    /// Returns whether to proceed, prompting the user if necessary. Declining the prompt is an error.
     pub(super) fn is_given(&self, what: &str) -> Result<bool, Failure> {
         if self.dry_run || self.yes {
             return Ok(!self.dry_run);
         }
         if !io::stdin().is_terminal() {
-            let text = format!("nobody is there to be asked whether to {what}");
-            return Err(Failure::usage(text).next("add --yes to do it, or --dry-run to only see it"));
+            let text = format!("cannot prompt for confirmation to {what}: standard input is not a terminal");
+            return Err(Failure::usage(text).next("add --yes to proceed, or --dry-run to only show the plan"));
         }
         let asked = write!(io::stderr(), "Type `yes` to {what}: ");
         asked.and_then(|()| io::stderr().flush()).map_err(|error| Failure::of_output(&error))?;
@@ -158,7 +161,7 @@ impl Consent {
         match io::stdin().read_line(&mut typed) {
             Ok(_) if typed.trim() == "yes" => Ok(true),
             Ok(_) => Err(Failure::failed("nothing was changed")),
-            Err(error) => Err(Failure::failed(format!("cannot read the answer: {error}"))),
+            Err(error) => Err(Failure::failed(format!("cannot read the confirmation: {error}"))),
         }
     }
 }

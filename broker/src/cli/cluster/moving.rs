@@ -1,4 +1,4 @@
-//! `millstream cluster move`: has other brokers keep partitions, while they are used.
+//! `millstream cluster move`: reassigns partitions to other brokers while they stay online.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,42 +13,38 @@ use crate::cli::output::Output;
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "The partitions stay in use, and keep as many replicas as they have unless --replicas says otherwise. If more \
-brokers are named than that, the partitions are spread over them. Replicas that lie on one of them already stay there as far as \
-possible.
-
-Ctrl-C stops when what is under way has arrived; pressed once more it takes that back.
-
-Examples:
-  millstream cluster move orders:0,3 --to 2,3,4
-  millstream cluster move orders payments --to 4,5,6 --throttle 50000000
-  millstream cluster move orders --to 1,2,3 --replicas 3 --dry-run
-  millstream cluster move --cancel"
+    after_help = "The partitions stay online and keep their replication factor unless --replicas is given. If \
+         more brokers are listed than there are replicas, the partitions are distributed across them. \
+         Replicas that are already on a listed broker stay there where possible.\n\nCtrl-C stops after \
+         the reassignments in progress have completed; a second Ctrl-C cancels them.\n\nExamples:\n  \
+         millstream cluster move orders:0,3 --to 2,3,4\n  millstream cluster move orders payments --to \
+         4,5,6 --throttle 50000000\n  millstream cluster move orders --to 1,2,3 --replicas 3 \
+         --dry-run\n  millstream cluster move --cancel"
 )]
 pub(crate) struct Arguments {
-    /// All partitions of a topic, or the named ones
+    /// The partitions to move: all partitions of a topic, or the listed ones
     #[arg(value_name = "TOPIC[:PARTITION,...]", required_unless_present = "cancel", value_parser = selection)]
     selections: Vec<Selection>,
     #[command(flatten)]
     brokers: Brokers,
-    /// Ids of those that are to have them
+    /// IDs of the target brokers
     #[arg(long, value_name = "BROKER,...", value_delimiter = ',', required_unless_present = "cancel")]
     to: Vec<i32>,
-    /// How many of them are to have each partition
+    /// The new replication factor
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
     replicas: Option<u8>,
     #[command(flatten)]
     consent: Consent,
-    /// No broker sends or fetches more for this, in bytes a second
+    /// Limit each broker's reassignment traffic, in bytes per second
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
     throttle: Option<u64>,
-    /// Leave it to the cluster; `millstream cluster status` shows how far it is
+    /// Start the reassignment and exit; `millstream cluster status` shows its progress
     #[arg(long, conflicts_with = "throttle")]
     no_wait: bool,
-    /// Take back what is under way, all or of the named partitions
+    /// Cancel all reassignments in progress, or those of the listed partitions
     #[arg(long, conflicts_with_all = ["to", "replicas", "throttle", "no_wait"])]
     cancel: bool,
-    /// Only show the plan, for programs
+    /// Only print the plan, as JSON
     #[arg(long, conflicts_with = "cancel")]
     json: bool,
 }
@@ -56,7 +52,7 @@ pub(crate) struct Arguments {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Selection {
     topic: String,
-    /// Empty: all.
+    /// Empty means all partitions.
     partitions: Vec<i32>,
 }
 
@@ -68,8 +64,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return cancel(&mut client, arguments, &survey, &places);
     }
     if let Some(place) = places.iter().find(|place| survey.reassignments.contains_key(*place)) {
-        let next = "wait for it, or take it back with `millstream cluster move --cancel`";
-        return Err(Failure::failed(format!("{} is on its way already", told(place))).next(next));
+        let next = "wait for it to complete, or cancel it with `millstream cluster move --cancel`";
+        return Err(Failure::failed(format!("{} is already being reassigned", told(place))).next(next));
     }
     let planned = moves::spread(&survey, &places, &arguments.to, arguments.replicas.map(usize::from))?;
     warn_of_eligible_leaders(&mut client, &planned);
@@ -78,7 +74,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return moves::json(&mut output, &planned);
     }
     if planned.is_empty() {
-        output.line("Everything is there already.")?;
+        output.line("The partitions are already on these brokers.")?;
         return output.flush();
     }
     moves::print(&mut output, &planned)?;
@@ -92,8 +88,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     steps::carry_out(&mut client, &survey, &planned, arguments.throttle)
 }
 
-/// Kafka: replicas that leave an ISR smaller than min.insync.replicas stay eligible leaders, even if they were
-/// reassigned away. After an unclean stop of the remaining ones the controller waits for them for ever.
+/// Kafka: replicas that leave an ISR smaller than min.insync.replicas stay eligible leaders, even if they
+/// were reassigned away. After an unclean stop of the remaining ones the controller waits for them for ever.
 fn warn_of_eligible_leaders(client: &mut Client, planned: &[Move]) {
     let lowered = planned.iter().filter(|it| it.after.len() < it.before.len());
     let topics: BTreeSet<String> = lowered.map(|it| it.topic.clone()).collect();
@@ -127,7 +123,7 @@ fn below_min_isr<'a>(
     planned.iter().filter_map(below).collect()
 }
 
-/// Also takes away the limits that a command which did not live to its end may have left.
+/// Cancels reassignments. Also removes the throttles that an interrupted command may have left behind.
 fn cancel(
     client: &mut Client,
     arguments: &Arguments,
@@ -141,10 +137,10 @@ fn cancel(
         output.line(&told(place))?;
     }
     if under_way.is_empty() {
-        output.line("Nothing is under way.")?;
+        output.line("No reassignments are in progress.")?;
     }
     output.flush()?;
-    if arguments.consent.dry_run || !under_way.is_empty() && !arguments.consent.is_given("take these back")? {
+    if arguments.consent.dry_run || !under_way.is_empty() && !arguments.consent.is_given("cancel these reassignments")? {
         return Ok(());
     }
     let topics: Vec<String> = places.iter().chain(&under_way).map(|(topic, _)| topic.clone()).collect();

@@ -1,15 +1,18 @@
-//! Where partitions are to lie so that brokers share the load, with little to copy. It only computes.
+//! Computes a replica assignment that balances the load across brokers while moving little data. It does no
+//! I/O.
 //!
-//! Three steps, each on what the one before left: replicas on brokers that are not to have any get another place; brokers
-//! far above or below their share give and get; brokers that lead too many partitions leave some to another replica. A
-//! partition keeps its count of replicas, and never has them in fewer racks for the sake of the load.
+//! There are three steps, each working on the result of the previous one. First, replicas are moved off
+//! excluded brokers. Second, replicas move from brokers far above their share to brokers far below it. Third,
+//! brokers that lead too many partitions pass leadership to another replica. A partition keeps its
+//! replication factor, and balancing never reduces the number of racks it spans.
 //!
-//! The last two steps are done twice: by what is written, and then by what is held, as far as that leaves the traffic
-//! shared. One sum of both would call it even if a broker had all that is busy and another all that is large.
+//! The last two steps run twice: first by write traffic, then by size as far as that keeps the traffic
+//! balanced. A single combined score would consider it balanced if one broker had all busy partitions and
+//! another all large ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// One that is to have its share.
+/// A broker that may host replicas.
 #[derive(Clone, Debug)]
 pub(super) struct Broker {
     pub(super) id: i32,
@@ -18,15 +21,15 @@ pub(super) struct Broker {
 
 #[derive(Clone, Debug)]
 pub(super) struct Partition {
-    /// The first is to lead.
+    /// The first replica is the preferred leader.
     pub(super) replicas: Vec<i32>,
-    /// Of one replica.
+    /// The size of one replica.
     pub(super) bytes: u64,
-    /// Bytes that are written to it in a second.
+    /// The write rate in bytes per second.
     pub(super) traffic: u64,
 }
 
-/// In the place of a replica that is still to be made.
+/// The placeholder broker ID for a replica that has yet to be assigned.
 pub(super) const NOBODY: i32 = -1;
 
 /// There are fewer brokers than this partition has replicas.
@@ -35,27 +38,29 @@ pub(super) struct TooFewBrokers {
     pub(super) partition: usize,
 }
 
-/// As near to its share a broker is left alone: what more precision brings is not worth the copying.
+/// A broker this close to its fair share is left unchanged, because more precision is not worth moving data.
 const SLACK_PERCENT: u64 = 10;
-/// What a replica counts at least: one without records has its cost, too, and may grow.
+/// The minimum weight of a replica. An empty replica also has a cost, and may grow.
 const REPLICA_BYTES_MIN: u64 = 64 << 10;
-/// Bytes a second. While less is written to all partitions together, traffic troubles nobody and is not worth any copying.
+/// In bytes per second. Below this total write rate, traffic is ignored because it is not worth moving data
+/// for.
 const TRAFFIC_MIN: u64 = 1 << 20;
-/// A partition with less than one such part of a broker's share of the traffic is placed by its size alone.
+/// A partition with less than this fraction (1/N) of a broker's fair traffic share is placed by size alone.
 const IDLE_PARTS: u64 = 10_000;
-/// How often all replicas are gone through. Each move brings two brokers nearer to each other, so it comes to an end by
-/// itself, and much earlier.
+/// The limit on passes over all replicas. Each move narrows the gap between two brokers, so the algorithm
+/// converges much earlier.
 const ROUNDS_MAX: usize = 100;
-/// Of a replica on a broker that is not to have any.
+/// The broker index of a replica that is unassigned or on an excluded broker.
 const ELSEWHERE: usize = usize::MAX;
 
-/// The replicas of each partition as they should be.
+/// Returns the target replicas of each partition.
 pub(super) fn plan(brokers: &[Broker], partitions: &[Partition]) -> Result<Vec<Vec<i32>>, TooFewBrokers> {
     let mut layout = Layout::of(brokers, partitions);
     layout.leave_others()?;
     for by in [By::Traffic, By::Amount] {
         for _ in 0..ROUNDS_MAX {
-            // Not `||`: what does not fit without passing a share is looked at when the rest has moved.
+            // Not `||`: after the moves that stay within the fair share, each round must also try those that
+            // exceed it.
             let has_moved =
                 layout.share_replicas(by, Fit::WithinShare) | layout.share_replicas(by, Fit::Nearer);
             if !has_moved {
@@ -69,7 +74,7 @@ pub(super) fn plan(brokers: &[Broker], partitions: &[Partition]) -> Result<Vec<V
     Ok(layout.partitions.into_iter().map(ids).collect())
 }
 
-/// Brokers and partitions by their places in what was given.
+/// The assignment being computed. Brokers and partitions are identified by their index in the input.
 struct Layout<'a> {
     partitions: Vec<Replicas>,
     loads: Vec<Load<'a>>,
@@ -83,31 +88,31 @@ struct Replicas {
 struct Load<'a> {
     rack: Option<&'a str>,
     weight: Weight,
-    /// The partition of each replica.
+    /// The indexes of the partitions that have a replica on this broker.
     held: BTreeSet<usize>,
 }
 
-/// Of a replica or a leadership, or of all that a broker has.
+/// The load of one replica, one leadership, or a broker in total.
 #[derive(Clone, Copy, Default)]
 struct Weight {
-    /// Bytes of replicas; the count of leaderships.
+    /// Bytes for replicas, or a count for leaderships.
     amount: u64,
     traffic: u64,
 }
 
-/// What is being shared.
+/// The dimension being balanced.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum By {
     Traffic,
     Amount,
 }
 
-/// Which replicas may go from a fuller broker to an emptier one.
+/// Which replicas may move from a more loaded broker to a less loaded one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fit {
-    /// Those with which neither passes its share: nothing is copied twice.
+    /// Replicas whose move takes neither broker past its fair share, so that nothing is moved twice.
     WithinShare,
-    /// Those that bring them nearer, unless they would as good as change places.
+    /// Replicas whose move narrows the gap, unless the two brokers would nearly swap loads.
     Nearer,
 }
 
@@ -139,7 +144,8 @@ impl<'a> Layout<'a> {
         Self { partitions, loads }
     }
 
-    /// The largest find their places first, so that the small ones can fill the gaps.
+    /// Moves replicas off excluded brokers. The largest are placed first, so that the small ones can fill the
+    /// gaps.
     fn leave_others(&mut self) -> Result<(), TooFewBrokers> {
         let mut order: Vec<usize> = (0..self.partitions.len()).collect();
         order.sort_by_key(|at| std::cmp::Reverse(self.partitions[*at].weight.amount));
@@ -154,7 +160,8 @@ impl<'a> Layout<'a> {
         Ok(())
     }
 
-    /// Goes through the replicas once, from the fullest broker on. Whether something moved.
+    /// Makes one pass over the replicas, starting with the most loaded broker. Returns whether any replica
+    /// moved.
     fn share_replicas(&mut self, by: By, fit: Fit) -> bool {
         let aim = Aim::of(by, &self.loads.iter().map(|load| load.weight).collect::<Vec<_>>());
         let mut order: Vec<usize> = (0..self.loads.len()).collect();
@@ -177,7 +184,7 @@ impl<'a> Layout<'a> {
         has_moved
     }
 
-    /// The emptiest broker that may take a replica and should.
+    /// Returns the least loaded broker to which moving the replica is allowed and improves the balance.
     fn taker(&self, aim: &Aim, fit: Fit, from: usize, at: usize) -> Option<usize> {
         let (moved, giver) = (self.partitions[at].weight, self.loads[from].weight);
         let takes = |to: &usize| {
@@ -191,7 +198,8 @@ impl<'a> Layout<'a> {
             && (!self.shares_rack(at, from, to) || self.shares_rack(at, from, from))
     }
 
-    /// Whether a replica has others of its partition in its rack once it went from one broker to the other.
+    /// Whether a replica would share a rack with another replica of its partition after moving from `from` to
+    /// `to`.
     fn shares_rack(&self, at: usize, from: usize, to: usize) -> bool {
         let mut others = self.partitions[at].on.iter().filter(|on| **on != from && **on != ELSEWHERE);
         others.any(|on| self.loads[*on].rack == self.loads[to].rack)
@@ -199,7 +207,7 @@ impl<'a> Layout<'a> {
 
     fn shift(&mut self, at: usize, from: usize, to: usize) {
         let partition = &mut self.partitions[at];
-        *partition.on.iter_mut().find(|on| **on == from).expect("it lies there") = to;
+        *partition.on.iter_mut().find(|on| **on == from).expect("the partition has a replica on the source broker") = to;
         if let Some(load) = self.loads.get_mut(from) {
             load.weight.remove(partition.weight);
             load.held.remove(&at);
@@ -207,7 +215,8 @@ impl<'a> Layout<'a> {
         self.loads[to].add(partition.weight, at);
     }
 
-    /// The first replica leads. Who leads too much leaves some to the broker among the others that leads the least.
+    /// Balances preferred leaders (first replicas). An overloaded leader swaps places with the replica whose
+    /// broker leads the least.
     fn share_leaders(&mut self, by: By) {
         let leadership = |it: &Replicas| Weight { amount: 1, ..it.weight };
         let mut leads = vec![Weight::default(); self.loads.len()];
@@ -261,7 +270,7 @@ impl Weight {
     }
 }
 
-/// What is to be shared, and the traffic, which has to stay so meanwhile.
+/// The balancing target for one dimension, and the traffic balance that must be preserved meanwhile.
 struct Aim {
     by: By,
     share: Share,
@@ -274,7 +283,7 @@ impl Aim {
         Self { by, share: share(by), traffic: share(By::Traffic) }
     }
 
-    /// Whether something should go from one broker to another.
+    /// Whether moving the load `moved` from `source` to `target` improves the balance.
     fn is_served(&self, fit: Fit, moved: Weight, giver: Weight, taker: Weight) -> bool {
         let (share, high, low) = (&self.share, giver.by(self.by), taker.by(self.by));
         if high <= low || high <= share.most && low >= share.least {
@@ -289,7 +298,8 @@ impl Aim {
             && self.keeps_traffic(moved.traffic, giver.traffic, taker.traffic)
     }
 
-    /// The two are no further apart afterwards, or both near their share. What is next to idle counts as idle.
+    /// Whether the move keeps traffic balanced: the gap does not widen, or both brokers stay near their
+    /// share. Negligible traffic counts as none.
     fn keeps_traffic(&self, moved: u64, giver: u64, taker: u64) -> bool {
         let Share { fair, most, least } = self.traffic;
         moved <= fair / IDLE_PARTS
@@ -298,7 +308,7 @@ impl Aim {
     }
 }
 
-/// What each broker would have if all had the same, and how far from it one may be.
+/// The load of each broker in a perfect balance, and the tolerated range around it.
 struct Share {
     fair: u64,
     most: u64,
@@ -322,7 +332,7 @@ mod tests {
 
     const SEEDS: u64 = 100;
 
-    /// Numbers that a seed decides.
+    /// A seeded random number generator.
     struct Chance(u64);
 
     impl Chance {
@@ -337,7 +347,7 @@ mod tests {
         (1..=count).map(|id| Broker { id, rack: rack(id) }).collect()
     }
 
-    /// Replicas where chance put them, more of them on the first brokers.
+    /// Returns randomly placed partitions, skewed toward the first brokers.
     fn partitions(chance: &mut Chance, brokers: u64, count: u64, replicas: usize) -> Vec<Partition> {
         let mut partition = || {
             let mut chosen = Vec::new();
@@ -360,7 +370,7 @@ mod tests {
         partitions.iter().zip(planned).map(one).collect()
     }
 
-    /// Between the broker with the most and the one with the least: bytes, and partitions led.
+    /// Returns the gap between the most and least loaded brokers, in bytes and in leaderships.
     fn spread(brokers: &[Broker], partitions: &[Partition]) -> (u64, usize) {
         let bytes =
             |id| partitions.iter().filter(|it| it.replicas.contains(&id)).map(|it| it.bytes).sum::<u64>();
@@ -438,7 +448,8 @@ mod tests {
         assert!(spread(&brokers(5, 0), &moved(&before, &planned)).1 <= 8);
     }
 
-    /// Twelve partitions of one size, evenly on three brokers; only those that broker 1 leads are written to.
+    /// Returns twelve equally sized partitions, spread evenly over three brokers. Only partitions led by
+    /// broker 1 have traffic.
     fn busy_on_one(replicas: i32, traffic: u64) -> Vec<Partition> {
         let partition = |at: i32| Partition {
             replicas: (at..at + replicas).map(|it| 1 + it % 3).collect(),
@@ -500,7 +511,7 @@ mod tests {
     fn ten_thousand_partitions_are_planned_within_a_second() {
         let mut chance = Chance(1);
         let before = partitions(&mut chance, 30, 10_000, 3);
-        // What other programs take of the CPU does not count.
+        // Measure thread CPU time, so that other processes do not affect the result.
         let now = || clock_gettime(ClockId::ThreadCPUTime);
         let began = now();
         plan(&brokers(30, 3), &before).unwrap();

@@ -18,19 +18,18 @@ mod progress;
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "Ends with 1 if something is wrong: a partition without leader, with too few replicas in sync or under its \
-min.insync.replicas, an offline replica, a broker or controller that is not heard, a move that is stalled. Moves are watched for \
-up to six seconds; one that makes progress, or waits for a throttle or for other moves, is no fault.
-
-Examples:
-  millstream cluster status
-  millstream cluster status --bootstrap broker-1,broker-2 || echo 'look after the cluster'
-  millstream cluster status --json | jq '.partitions[] | select(.is_without_leader)'"
+    after_help = "Exits with 1 if there is a problem: a partition that has no leader, is under-replicated or is \
+         under its min.insync.replicas; an offline replica; an unresponsive broker or controller; or a \
+         stalled reassignment. Reassignments are observed for up to six seconds. One that makes \
+         progress, or waits for a throttle or for other reassignments, is not a problem.\n\nExamples:\n  \
+         millstream cluster status\n  millstream cluster status --bootstrap broker-1,broker-2 || echo \
+         'the cluster needs attention'\n  millstream cluster status --json | jq '.partitions[] | \
+         select(.is_without_leader)'"
 )]
 pub(crate) struct Arguments {
     #[command(flatten)]
     brokers: Brokers,
-    /// For programs
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
@@ -39,12 +38,12 @@ pub(crate) struct Arguments {
 struct Listing {
     version: u32,
     cluster_id: String,
-    /// What is wrong, in words; empty if nothing is.
+    /// A description of each problem. Empty if the cluster is healthy.
     wrong: Vec<String>,
     brokers: Vec<Row>,
-    /// Null where nobody tells.
+    /// Null if the quorum could not be described.
     controllers: Option<Controllers>,
-    /// Only those that lack something.
+    /// Only the partitions with a problem.
     partitions: Vec<Finding>,
     moving: Vec<Moving>,
 }
@@ -57,7 +56,7 @@ struct Row {
     is_fenced: bool,
     leads: usize,
     holds: usize,
-    /// Null where the broker does not say.
+    /// Null if the broker did not report its log directories.
     bytes: Option<u64>,
     free_bytes: Option<u64>,
     trouble: Option<String>,
@@ -74,18 +73,18 @@ struct Controllers {
 #[derive(Serialize)]
 struct Controller {
     id: i32,
-    /// Records of the metadata log that it lacks.
+    /// The number of metadata records that this node is behind the leader.
     behind: i64,
-    /// Since the leader last heard of it; null if it never did.
+    /// The time since this node last fetched from the leader. Null if it never did.
     silent_ms: Option<i64>,
 }
 
-/// A controller asks for more every half second.
+/// A controller that has not fetched for this long is reported. A healthy one fetches every half second.
 const SILENT_MS_MAX: i64 = 10_000;
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = Client::connect(&arguments.brokers)?;
-    // Without controllers the brokers go on, and are shown.
+    // Brokers keep running without controllers, so show them even if the quorum is unavailable.
     let (quorum, reassignments) = match client.quorum() {
         Ok(quorum) => (Ok(quorum), client.retry(Client::reassignments)?),
         Err(error) => (Err(error), BTreeMap::new()),
@@ -102,7 +101,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         moving: findings::moving(&survey, &progress),
         cluster_id: survey.cluster_id,
     };
-    listing.wrong.extend(quorum.err().map(|error| format!("no word of the controllers: {error}")));
+    listing.wrong.extend(quorum.err().map(|error| format!("the controller quorum is unavailable: {error}")));
     listing.wrong.extend(wrong(&listing));
     let mut output = Output::stdout();
     if arguments.json {
@@ -151,7 +150,7 @@ fn wrong(listing: &Listing) -> Vec<String> {
     if let Some(controllers) = &listing.controllers {
         let others = controllers.voters.iter().filter(|voter| voter.id != controllers.leader);
         let silent = others.filter(|voter| voter.silent_ms.is_none_or(|silent| silent > SILENT_MS_MAX));
-        wrong.extend(silent.map(|voter| format!("controller {} is not heard", voter.id)));
+        wrong.extend(silent.map(|voter| format!("controller {} is not fetching from the quorum leader", voter.id)));
     }
     let mut count = |is_so: fn(&Finding) -> bool, what: &str| {
         let count = listing.partitions.iter().filter(|partition| is_so(partition)).count();
@@ -166,9 +165,9 @@ fn wrong(listing: &Listing) -> Vec<String> {
     count(|partition| !partition.offline.is_empty(), "with an offline replica");
     match listing.moving.iter().filter(|it| it.progress == Progress::Stalled).count() {
         0 => {}
-        1 => wrong.push("1 move is stalled; see the log of the broker that it goes to".to_owned()),
+        1 => wrong.push("1 move is stalled; see the log of its target broker".to_owned()),
         count => {
-            wrong.push(format!("{count} moves are stalled; see the logs of the brokers that they go to"))
+            wrong.push(format!("{count} moves are stalled; see the logs of their target brokers"))
         }
     }
     wrong
@@ -210,7 +209,8 @@ fn print(output: &mut Output<'_>, listing: &Listing) -> Result<(), Failure> {
     if listing.wrong.is_empty() {
         output.line("")?;
         output.line(if listing.moving.iter().any(|it| it.progress == Progress::Waiting) {
-            "Some moves made no progress while they were watched. A throttle or other moves may explain that; look again."
+            "Some moves made no progress while they were watched. A throttle or other moves may explain \
+             that; check again later."
         } else {
             "Nothing is wrong."
         })?;

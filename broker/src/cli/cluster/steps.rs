@@ -1,4 +1,4 @@
-//! Has the cluster move partitions, a few at a time, and waits for them.
+//! Executes a reassignment plan in steps of a few partitions, waiting for each step to complete.
 #![allow(clippy::disallowed_methods, reason = "commands run without a reactor and may block")]
 
 use std::collections::BTreeMap;
@@ -20,23 +20,23 @@ use crate::cli::failure::{Failure, all_told};
 use crate::cli::output::Output;
 use crate::cli::progress::{Progress, Unit};
 
-/// What is under way at once, unless one partition alone is more.
+/// The limits of one step. A single partition that exceeds the byte limit forms its own step.
 const STEP_PARTITIONS_MAX: usize = 20;
 const STEP_BYTES_MAX: u64 = 10 << 30;
 const PAUSE: Duration = Duration::from_millis(250);
-/// Until the broker that is asked has heard of a change.
+/// How long to wait for a change to reach the metadata of the broker being queried.
 const PATIENCE_FOR_NEWS: Duration = Duration::from_secs(10);
 
 struct Mover<'a> {
     client: &'a mut Client,
     interrupts: Interrupts,
     progress: Progress,
-    /// Of the steps before this one.
+    /// The bytes moved by the previous steps.
     done_bytes: u64,
     shown_bytes: u64,
 }
 
-/// Moves, elects the first replicas as leaders, and takes away the limit that it set.
+/// Executes the moves, elects the preferred leaders, and removes the throttle if one was set.
 pub(super) fn carry_out(
     client: &mut Client,
     survey: &Survey,
@@ -63,12 +63,12 @@ pub(super) fn carry_out(
     }
 }
 
-/// Has the first replica of each partition lead it.
+/// Runs a preferred leader election for each partition.
 pub(super) fn elect(client: &mut Client, places: &[Place]) -> Result<(), Failure> {
     all_told(client.elect_preferred(places)?)
 }
 
-/// Tells the cluster, and leaves it at that.
+/// Starts the reassignments without waiting for them.
 pub(super) fn begin(client: &mut Client, moves: &[Move]) -> Result<(), Failure> {
     let wanted = moves.iter().map(|it| (it.place(), Some(it.after.clone()))).collect();
     all_told(client.reassign(&wanted)?.into_iter().map(|(_, error)| error).collect())
@@ -83,7 +83,7 @@ impl Mover<'_> {
             left = rest;
             if self.interrupts.count() > 0 && !left.is_empty() {
                 let text = format!("stopped: {} of {} partitions were not moved", left.len(), moves.len());
-                return Err(Failure::failed(text).next("the same command goes on from here"));
+                return Err(Failure::failed(text).next("run the same command again to continue"));
             }
         }
         self.progress.finish();
@@ -113,7 +113,8 @@ impl Mover<'_> {
                 1 if is_warned => {}
                 1 => {
                     is_warned = true;
-                    let text = "stops when what is under way has arrived; Ctrl-C once more takes it back";
+                    let text = "stopping after the reassignments in progress have completed; press Ctrl-C again \
+                         to cancel them";
                     self.progress.aside(|| eprintln!("millstream: {text}"));
                 }
                 _ => return self.take_back(begun),
@@ -124,7 +125,8 @@ impl Mover<'_> {
         }
     }
 
-    /// By how much their new replicas have grown. Nothing depends on it, so a broker that does not say counts as none.
+    /// Returns the total size of the new replicas. It only drives the progress bar, so a broker that does not
+    /// respond counts as zero.
     fn copied(&mut self, begun: &[&Move]) -> u64 {
         let mut arriving: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
         for it in begun {
@@ -149,7 +151,8 @@ impl Mover<'_> {
         self.shown_bytes = self.shown_bytes.max(bytes);
     }
 
-    /// Looks whether they are where they were to go: somebody else may have taken them back.
+    /// Verifies that the partitions are on their target brokers, because another client may have canceled the
+    /// reassignment.
     fn arrive(&mut self, begun: &[&Move]) -> Result<(), Failure> {
         let mut patience = Patience::new(PATIENCE_FOR_NEWS);
         loop {
@@ -160,11 +163,11 @@ impl Mover<'_> {
             };
             let astray = begun.iter().find_map(|it| {
                 let on = now(it).filter(|on| *on != it.after)?;
-                Some(format!("{} is on {} and not on {}", told(&it.place()), ids(&on), ids(&it.after)))
+                Some(format!("{} is on {} instead of {}", told(&it.place()), ids(&on), ids(&it.after)))
             });
             let Some(astray) = astray else { break };
             if !patience.wait() {
-                return Err(Failure::failed(format!("{astray}: the move was taken back")));
+                return Err(Failure::failed(format!("{astray}: the reassignment was canceled")));
             }
         }
         self.progress.aside(|| {
@@ -178,11 +181,11 @@ impl Mover<'_> {
 
     fn take_back(&mut self, begun: &[&Move]) -> Result<(), Failure> {
         take_back(self.client, begun.iter().map(|it| it.place()))?;
-        Err(Failure::failed("stopped: what was under way is back where it was"))
+        Err(Failure::failed("stopped: the reassignments in progress were canceled"))
     }
 }
 
-/// What has arrived meanwhile stays where it is.
+/// Cancels reassignments. Those that have already completed are not reverted.
 pub(super) fn take_back(client: &mut Client, places: impl Iterator<Item = Place>) -> Result<(), Failure> {
     let wanted: BTreeMap<Place, Option<Vec<i32>>> = places.map(|place| (place, None)).collect();
     if wanted.is_empty() {
@@ -202,7 +205,7 @@ fn step_len(moves: &[Move]) -> usize {
     fits.count().max(1)
 }
 
-/// How often somebody pressed Ctrl-C: once to stop soon, twice to stop now.
+/// Counts Ctrl-C presses: one stops after the current step, two cancel it.
 struct Interrupts {
     is_pressed: Arc<AtomicBool>,
     times: usize,
@@ -212,7 +215,7 @@ impl Interrupts {
     fn watch() -> Result<Self, Failure> {
         let is_pressed = Arc::new(AtomicBool::new(false));
         signal_hook::flag::register(SIGINT, is_pressed.clone())
-            .map_err(|error| Failure::failed(format!("cannot watch for Ctrl-C: {error}")))?;
+            .map_err(|error| Failure::failed(format!("cannot install the Ctrl-C handler: {error}")))?;
         Ok(Self { is_pressed, times: 0 })
     }
 

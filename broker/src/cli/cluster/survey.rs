@@ -1,4 +1,4 @@
-//! What brokers, controllers and partitions say of themselves, at one moment.
+//! A snapshot of the cluster's brokers, partitions and reassignments.
 
 use std::collections::BTreeMap;
 
@@ -11,32 +11,33 @@ use crate::cli::client::{Client, ClientError, Partition};
 
 pub(super) struct Survey {
     pub(super) cluster_id: String,
-    /// By id.
+    /// Sorted by ID.
     pub(super) brokers: Vec<Broker>,
     pub(super) partitions: BTreeMap<Place, Partition>,
     pub(super) reassignments: BTreeMap<Place, Reassignment>,
-    /// Bytes that are written in a second; empty unless that was measured.
+    /// Write rates in bytes per second. Empty unless they were measured.
     pub(super) traffic: BTreeMap<Place, u64>,
 }
 
 pub(super) struct Broker {
     pub(super) node: Node,
-    /// Bytes of each partition that lies there.
+    /// The size in bytes of each replica on this broker.
     pub(super) held: BTreeMap<Place, u64>,
-    /// In all of its directories; none if the broker does not say.
+    /// The free space in all log directories. `None` if the broker did not report it.
     pub(super) free_bytes: Option<u64>,
-    /// Why it, or some of its directories, cannot be used.
+    /// Why the broker, or one of its log directories, is unusable.
     pub(super) trouble: Option<String>,
 }
 
 impl Survey {
-    /// With what is under way.
+    /// Takes a snapshot, including the reassignments in progress.
     pub(super) fn take_whole(client: &mut Client) -> Result<Self, ClientError> {
         let reassignments = client.retry(Client::reassignments)?;
         Self::take(client, reassignments)
     }
 
-    /// What is under way is told by the controllers, and comes from whoever knows whether they can be asked.
+    /// Takes a snapshot with the given reassignments. Listing them requires the controllers, so the caller
+    /// decides whether to do that.
     pub(super) fn take(
         client: &mut Client,
         reassignments: BTreeMap<Place, Reassignment>,
@@ -59,7 +60,7 @@ impl Survey {
         self.traffic.get(place).copied().unwrap_or(0)
     }
 
-    /// Of one replica: the leader's, or the largest if that does not say.
+    /// Returns the size of the leader's replica, or of the largest replica if the leader did not report it.
     pub(super) fn bytes(&self, place: &Place) -> u64 {
         let leader = self.partitions.get(place).and_then(|partition| partition.leader);
         let led = leader.and_then(|leader| self.broker(leader)?.held.get(place));
@@ -69,7 +70,8 @@ impl Survey {
 }
 
 impl Broker {
-    /// One that does not answer is shown as such, and does not keep the others from being shown.
+    /// Queries the broker's log directories. A failure is recorded in `trouble`, so that the other brokers
+    /// can still be shown.
     fn ask(client: &mut Client, node: Node) -> Self {
         let mut broker = Self { node, held: BTreeMap::new(), free_bytes: None, trouble: None };
         if broker.node.is_fenced {

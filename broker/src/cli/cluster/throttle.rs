@@ -1,4 +1,4 @@
-//! A limit to what brokers send and fetch for partitions on their way, so that clients keep their share of the network.
+//! The replication throttle for reassignments, which leaves network bandwidth for clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,18 +6,19 @@ use super::moves::Move;
 use super::survey::Survey;
 use crate::cli::client::{Alteration, Client, ClientError, Operation, Resource, ResourceKind};
 
-/// Kafka's settings: how fast, of each broker; and which replicas are meant, of each topic.
+/// Kafka's throttle settings: the rates are set per broker, and the throttled replicas per topic.
 const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 const REPLICAS: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
-/// Whose settings are changed meanwhile.
+/// The brokers and topics whose settings are changed during the reassignment.
 pub(super) struct Throttle {
     resources: Vec<(Resource, [&'static str; 2])>,
 }
 
 impl Throttle {
-    /// Brokers that have no part in it have nothing to slow down. One that is down cannot be asked.
+    /// Covers the given topics and all brokers that are up. A broker that is not involved has no replicas to
+    /// throttle, and one that is down cannot be configured.
     pub(super) fn over(survey: &Survey, topics: impl Iterator<Item = String>) -> Self {
         let up = survey.brokers.iter().filter(|broker| !broker.node.is_fenced);
         let brokers =
@@ -28,7 +29,7 @@ impl Throttle {
     }
 
     pub(super) fn set(&self, client: &mut Client, moves: &[Move], rate: u64) -> Result<(), ClientError> {
-        // By topic: who has a partition sends it, who gets it fetches it.
+        // Per topic: the current replicas are throttled as leaders, the new replicas as followers.
         let mut listed: BTreeMap<&str, [Vec<String>; 2]> = BTreeMap::new();
         for it in moves {
             let [senders, fetchers] = listed.entry(&it.topic).or_default();
@@ -52,7 +53,8 @@ impl Throttle {
         Ok(())
     }
 
-    /// Goes on after a failure: every limit that is left would slow down what nobody thinks of any more.
+    /// Removes the throttle. Continues after a failure, because a forgotten throttle would keep slowing down
+    /// replication.
     pub(super) fn lift(&self, client: &mut Client) -> Vec<ClientError> {
         let lift = |(resource, names): &(Resource, [&str; 2])| {
             let delete = |name: &&str| Alteration {
@@ -63,7 +65,7 @@ impl Throttle {
             let changes: Vec<Alteration> = names.iter().map(delete).collect();
             client.alter_configs(resource, &changes, false).err()
         };
-        // A topic that was deleted meanwhile took its settings along.
+        // A topic that was deleted in the meantime has no settings left to remove.
         let failed = self.resources.iter().filter_map(lift);
         failed.filter(|error| !matches!(error, ClientError::NoSuchTopic(_))).collect()
     }

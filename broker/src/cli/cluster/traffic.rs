@@ -1,4 +1,5 @@
-//! How much is written to each partition, by watching its log grow. What is read no broker tells by Kafka's protocol.
+//! Measures each partition's write rate from the growth of its log. The Kafka protocol offers no way to
+//! measure read traffic.
 #![allow(clippy::disallowed_methods, reason = "commands run without a reactor and may block")]
 
 use std::collections::BTreeMap;
@@ -9,10 +10,10 @@ use super::survey::Survey;
 use crate::cli::client::cluster::Place;
 use crate::cli::client::{Client, ClientError};
 
-/// Between two looks old records may be removed, which hides what came meanwhile. So there are several.
+/// Several samples are taken, because retention may delete records between two samples and hide the growth.
 const LOOKS: u32 = 5;
 
-/// In bytes a second.
+/// Returns the write rates in bytes per second.
 pub(super) fn measure(client: &mut Client, time: Duration) -> Result<BTreeMap<Place, u64>, ClientError> {
     let mut growths: BTreeMap<Place, Growth> = BTreeMap::new();
     let began = Instant::now();
@@ -48,7 +49,8 @@ struct Growth {
 
 impl Growth {
     fn see(&mut self, now: Size) {
-        // Replicas remove old records each at its own time, so their sizes cannot be compared.
+        // Each replica applies retention on its own schedule, so sizes from different leaders are not
+        // comparable.
         let is_comparable = |last: &Size| last.leader == now.leader && last.bytes <= now.bytes;
         if let Some(last) = self.last.replace(now).filter(is_comparable) {
             self.bytes += now.bytes - last.bytes;

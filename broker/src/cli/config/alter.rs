@@ -7,7 +7,7 @@ use crate::cli::output::Output;
 use crate::config::broker_settings;
 
 #[derive(clap::Args)]
-#[command(after_help = "All changes are made together, or none is. Other settings stay as they are.
+#[command(after_help = "The changes are applied atomically. Other settings are left unchanged.
 
 Examples:
   millstream config set topic orders retention.ms=86400000
@@ -19,12 +19,12 @@ Examples:
 pub(crate) struct Set {
     #[command(flatten)]
     whose: Whose,
-    /// KEY=VALUE; KEY+=VALUE adds to a list, KEY-=VALUE takes out of it
+    /// KEY=VALUE sets a value; KEY+=VALUE appends to a list, and KEY-=VALUE removes from it
     #[arg(required = true, value_name = "KEY=VALUE", value_parser = alteration)]
     changes: Vec<Alteration>,
     #[command(flatten)]
     brokers: Brokers,
-    /// Only check whether it would work
+    /// Validate the changes without applying them
     #[arg(long)]
     dry_run: bool,
 }
@@ -36,12 +36,12 @@ pub(crate) struct Set {
 pub(crate) struct Unset {
     #[command(flatten)]
     whose: Whose,
-    /// One or more settings
+    /// The settings to reset
     #[arg(required = true, value_name = "KEY")]
     names: Vec<String>,
     #[command(flatten)]
     brokers: Brokers,
-    /// Only check whether it would work
+    /// Validate the changes without applying them
     #[arg(long)]
     dry_run: bool,
 }
@@ -69,7 +69,7 @@ fn alter(whose: &Whose, changes: &[Alteration], brokers: &Brokers, dry_run: bool
 
 fn told(whose: &Whose, change: &Alteration, dry_run: bool) -> String {
     let (name, value) = (&change.name, change.value.as_deref().unwrap_or_default());
-    // Also behind the name of a listener.
+    // The setting's name may have a listener prefix.
     let is_secret =
         broker_settings::all().any(|row| row.setting.kind.is_sensitive() && name.ends_with(row.setting.name));
     let value = if is_secret { "[hidden]" } else { value };
@@ -83,7 +83,7 @@ fn told(whose: &Whose, change: &Alteration, dry_run: bool) -> String {
     format!("{whose} {done}: {what}")
 }
 
-/// The value may be empty and may hold another `=`.
+/// Parses one change. The value may be empty or contain another `=`.
 fn alteration(text: &str) -> Result<Alteration, String> {
     let expected = || "expected KEY=VALUE, such as retention.ms=86400000".to_owned();
     let (name, value) = text.split_once('=').ok_or_else(expected)?;

@@ -1,4 +1,4 @@
-//! `millstream config check`: is what was written what was meant?
+//! `millstream config check`: validates a configuration without starting a broker.
 
 use std::path::PathBuf;
 
@@ -10,18 +10,16 @@ use crate::server::keys;
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "MILLSTREAM_ variables and --set count as they do for `millstream start`. Ends with 1 if a broker would \
-not start with this. Key stores, trust stores and keytabs are opened, so run it as a user who may read them.
-
-Examples:
-  millstream config check /etc/millstream/broker.toml
-  millstream config check broker.toml --set num.partitions=8
-  millstream config check /opt/kafka/config/server.properties"
+    after_help = "MILLSTREAM_ variables and --set apply as they do for `millstream start`. Exits with 1 if a \
+         broker would not start with this configuration. Key stores, trust stores and keytabs are \
+         opened, so run the command as a user who may read them.\n\nExamples:\n  millstream config check \
+         /etc/millstream/broker.toml\n  millstream config check broker.toml --set num.partitions=8\n  \
+         millstream config check /opt/kafka/config/server.properties"
 )]
 pub(crate) struct Arguments {
     /// TOML or Apache Kafka's server.properties, as for `millstream start --config`
     file: PathBuf,
-    /// One setting, over file and environment; may be repeated
+    /// Set a setting, overriding the file and the environment; may be repeated
     #[arg(long = "set", value_name = "KEY=VALUE")]
     settings: Vec<String>,
 }

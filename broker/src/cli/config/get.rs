@@ -16,15 +16,15 @@ use crate::cli::output::{JSON_VERSION, Output, Table};
 pub(crate) struct Arguments {
     #[command(flatten)]
     whose: Whose,
-    /// Only these, whatever they are set to
+    /// Show only these settings, even if they have their default values
     #[arg(value_name = "SETTING")]
     names: Vec<String>,
     #[command(flatten)]
     brokers: Brokers,
-    /// Show what has its default, too
+    /// Include settings that have their default values
     #[arg(long)]
     all: bool,
-    /// For programs
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
@@ -38,7 +38,7 @@ struct Listing<'a> {
 #[derive(Serialize)]
 struct Row<'a> {
     name: &'a str,
-    /// Null where there is none, or where it must not be shown.
+    /// Null if the setting has no value or is sensitive.
     value: Option<&'a str>,
     source: &'static str,
     sensitive: bool,
@@ -52,7 +52,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let settings = described.map_err(|error| whose.failed(error))?;
     if let Some(unknown) = arguments.names.iter().find(|name| settings.iter().all(|it| it.name != **name)) {
         let text = format!("{whose} has no setting {unknown}");
-        let next = "`millstream config get` with --all lists those that there are";
+        let next = "list the valid settings with `millstream config get` and --all";
         return Err(Failure::failed(text).next(next));
     }
     let is_shown = |setting: &&Setting| arguments.all || !arguments.names.is_empty() || !setting.is_default();

@@ -1,4 +1,5 @@
-//! Reads partitions from their leaders, in rounds: one fetch to each leader, then what came.
+//! Reads partitions from their leaders in rounds. Each round sends one Fetch request to every leader and then
+//! processes the responses.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -29,7 +30,7 @@ pub(super) struct Consumed<'a> {
     pub(super) record: &'a Record<'a>,
 }
 
-/// Takes a record and says whether to go on.
+/// A callback that processes a record and returns whether to continue.
 pub(super) type Taker<'t> = dyn FnMut(&Consumed<'_>) -> Result<ControlFlow<()>, Failure> + 't;
 
 pub(super) struct Reader {
@@ -38,16 +39,16 @@ pub(super) struct Reader {
     isolation: Isolation,
     ranges: BTreeMap<i32, Range>,
     decompressor: Decompressor,
-    /// Since the last round that worked.
+    /// The retry backoff, reset after each successful round.
     patience: Patience,
 }
 
 const WAIT_MS: i32 = 500;
 const FETCH_BYTES_MAX: i32 = 32 << 20;
 const PARTITION_BYTES_MAX: i32 = 4 << 20;
-/// From this version on Fetch names topics by id.
+/// The first Fetch version that identifies topics by ID.
 const FETCH_IDS_FROM: i16 = 13;
-/// No fetch session: every request says everything.
+/// The session epoch for a full fetch request without a fetch session.
 const NO_SESSION_EPOCH: i32 = -1;
 
 impl Reader {
@@ -66,26 +67,26 @@ impl Reader {
         })?;
         for (index, range) in &ranges {
             if let Some(asked) = bounds.exact().filter(|asked| *asked != range.next) {
-                let why = if asked < range.next { "is gone" } else { "is beyond the end" };
-                note(&format!("{name} [{index}]: offset {asked} {why}; beginning at {}", range.next));
+                let why = if asked < range.next { "has been deleted" } else { "is beyond the end" };
+                note(&format!("{name} [{index}]: offset {asked} {why}; starting at {}", range.next));
             }
         }
         let patience = Patience::new(client.timeout());
         Ok(Self { client, topic, isolation, ranges, decompressor: Decompressor::new(), patience })
     }
 
-    /// Whether there may be more to come.
+    /// Whether any partition has records left to read, now or in the future.
     pub(super) fn is_open(&self) -> bool {
         self.ranges.values().any(is_wanted)
     }
 
-    /// How many offsets lie before the place to stop; `None` if there is none.
+    /// Returns the number of offsets before the stop position, or `None` if there is no stop position.
     pub(super) fn offsets_left(&self) -> Option<u64> {
         let left = |range: &Range| Some(u64::try_from(range.stop? - range.next).unwrap_or(0));
         self.ranges.values().map(left).sum()
     }
 
-    /// Asks every leader once. Waits up to half a second if nothing is there.
+    /// Fetches once from every leader, waiting up to half a second for new records.
     pub(super) fn round(&mut self, taker: &mut Taker<'_>) -> Result<(), Failure> {
         match self.try_round(taker)? {
             Ok(()) => {
@@ -104,7 +105,7 @@ impl Reader {
         }
     }
 
-    /// The outer error ends everything, the inner one may pass.
+    /// The outer error is fatal. The inner error may be retriable.
     fn try_round(&mut self, taker: &mut Taker<'_>) -> Result<Result<(), ClientError>, Failure> {
         let mut failed = Ok(());
         let mut asked = Vec::new();
@@ -198,7 +199,7 @@ impl Reader {
         }
         self.ranges.insert(index, range);
         if !records.is_empty() && range.next == before {
-            return Err(self.damaged(index, before, &"the broker sends no whole batch"));
+            return Err(self.damaged(index, before, &"the broker returned no complete batch"));
         }
         Ok(Ok(ControlFlow::Continue(())))
     }
@@ -216,7 +217,7 @@ impl Reader {
             Isolation::ReadCommitted => aborted.drops(batch),
             Isolation::ReadUncommitted => batch.is_control(),
         };
-        // A fetch begins with the batch that holds the offset, and so with offsets before it.
+        // A fetch response starts with the batch that contains the offset, so it may include earlier offsets.
         if batch.last_offset() < range.next {
             return Ok(ControlFlow::Continue(()));
         }
@@ -247,11 +248,11 @@ impl Reader {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// The offset that was to be read next is not there: retention took it, or a new leader never had it.
+    /// Resets an out-of-range position. Retention has deleted the offset, or a new leader never had it.
     fn find_again(&mut self, index: i32) -> Result<(), ClientError> {
         let end = |client: &mut Client, topic: &Topic, end| {
             let mut found = client.offsets(topic, &[(index, end)], Isolation::ReadUncommitted);
-            found.remove(&index).expect("every partition asked for is answered")
+            found.remove(&index).expect("the result has an entry for every requested partition")
         };
         let earliest = end(&mut self.client, &self.topic, EARLIEST)?;
         let latest = end(&mut self.client, &self.topic, LATEST)?;
@@ -259,7 +260,7 @@ impl Reader {
         let lost = range.next;
         range.next = lost.clamp(earliest, latest.max(earliest));
         let why = if lost < earliest { "was deleted meanwhile" } else { "is beyond the end" };
-        note(&format!("{} [{index}]: offset {lost} {why}; going on at {}", self.topic.name, range.next));
+        note(&format!("{} [{index}]: offset {lost} {why}; continuing at {}", self.topic.name, range.next));
         Ok(())
     }
 
@@ -274,11 +275,12 @@ fn is_wanted(range: &Range) -> bool {
 
 fn damage(topic: &str, partition: i32, offset: i64, why: &dyn std::fmt::Display) -> Failure {
     Failure::failed(format!("{topic} [{partition}] from offset {offset}: {why}")).next(
-        "`millstream log verify DATA_DIR` on the broker's machine tells whether the disk has it wrong, too",
+        "run `millstream log verify DATA_DIR` on the broker's host to check whether the data on disk is \
+         corrupt too",
     )
 }
 
-/// On standard error: the records go on.
+/// Prints a notice to standard error, so that it does not mix with the records.
 fn note(text: &str) {
     let _ = writeln!(io::stderr(), "millstream: {text}");
 }

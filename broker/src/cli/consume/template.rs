@@ -38,7 +38,7 @@ impl Template {
                 }
                 b'%' => {
                     let (name, after) =
-                        rest.split_first().ok_or("a lone % at the end; %% is a percent sign")?;
+                        rest.split_first().ok_or("the format ends with a single %; write %% for a percent sign")?;
                     template.token(*name)?;
                     rest = after;
                 }
@@ -48,7 +48,7 @@ impl Template {
         Ok(template)
     }
 
-    /// A line for each payload; with a delimiter the key comes before it.
+    /// Returns the default template: one line per payload, preceded by the key if a delimiter is given.
     pub(crate) fn lines(key_delimiter: Option<Vec<u8>>) -> Self {
         let key = key_delimiter.map(|delimiter| [Part::Key, Part::Bytes(delimiter)]);
         let parts = key.into_iter().flatten().chain([Part::Payload, Part::Bytes(b"\n".to_vec())]);
@@ -80,7 +80,7 @@ impl Template {
             }
             other => {
                 let known = "%t %p %o %T %h %k %K %s %S %R %%";
-                return Err(format!("%{} is unknown; there are {known}", char::from(other)));
+                return Err(format!("%{} is unknown; valid tokens are {known}", char::from(other)));
             }
         });
         Ok(())
@@ -131,7 +131,7 @@ mod tests {
 
     use super::*;
 
-    /// Of a record at offset 7 of partition 3.
+    /// Renders `template` for a record at offset 7 of partition 3.
     fn filled(template: &Template, key: Option<&[u8]>, value: Option<&[u8]>, shows_null: bool) -> Vec<u8> {
         let mut builder = BatchBuilder::new(BatchHeader { base_offset: 7, ..BatchHeader::default() });
         let headers = [Header { key: b"a", value: Some(b"1") }, Header { key: b"b", value: None }];

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Counts of devices' interrupts, by CPU and device.
+/// Device interrupt counts, by CPU and device.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Interrupts(BTreeMap<(usize, String), u64>);
 
@@ -11,13 +11,14 @@ impl Interrupts {
     pub(super) fn parse(text: &str) -> Self {
         let mut lines = text.lines();
         let head = lines.next().unwrap_or_default();
-        // A CPU that is off has no column.
+        // An offline CPU has no column.
         let cpus = head.split_whitespace().filter_map(|cpu| cpu.strip_prefix("CPU")?.parse().ok());
         let cpus: Vec<usize> = cpus.collect();
         let mut counts = BTreeMap::new();
         for line in lines {
             let mut words = line.split_whitespace();
-            // Others are the CPU's own: timers, calls from other CPUs.
+            // Device interrupts have numbers. The others are internal to the CPU, such as timers and
+            // inter-processor calls.
             let is_devices =
                 words.next().is_some_and(|source| source.trim_end_matches(':').parse::<u32>().is_ok());
             let Some(device) = line.split_whitespace().last().filter(|_| is_devices) else { continue };
@@ -29,7 +30,7 @@ impl Interrupts {
         Self(counts)
     }
 
-    /// A second, of each device that had any on this CPU.
+    /// Returns the interrupts per second since `before`, for each device that raised any on `cpu`.
     pub(super) fn since(&self, before: &Self, cpu: usize, elapsed: Duration) -> BTreeMap<String, f64> {
         let here = self.0.iter().filter(|((at, _), _)| *at == cpu);
         let new = here.map(|(key, count)| (key, count - before.0.get(key).copied().unwrap_or(0).min(*count)));

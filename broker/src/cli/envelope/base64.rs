@@ -16,7 +16,7 @@ pub(super) fn encode(bytes: &[u8]) -> String {
     text
 }
 
-/// `None` if it is not base64. Padding may be left out.
+/// Returns `None` if `text` is not valid Base64. Padding is optional.
 pub(super) fn decode(text: &str) -> Option<Vec<u8>> {
     let chars = text.trim_end_matches(char::from(PAD)).as_bytes();
     let padding = text.len() - chars.len();

@@ -1,4 +1,5 @@
-//! What a new cluster is to begin with, as a first snapshot of its metadata: users who can log in before anybody can add them.
+//! Writes a new cluster's bootstrap metadata snapshot, with SCRAM users that can authenticate from the first
+//! start.
 #![allow(clippy::disallowed_methods, reason = "offline tools run without a reactor and write plain files")]
 
 use std::fs::{DirBuilder, File};
@@ -25,7 +26,7 @@ use crate::controller::snapshot::FIRST;
 use crate::security::scram::{Credential, Hash, ITERATIONS_MIN, salt};
 use crate::server::data_dirs::OWNER_ONLY;
 
-/// A user as `--add-scram` has it: `SCRAM-SHA-256=[name=alice,password=secret]`.
+/// A user from `--add-scram`, such as `SCRAM-SHA-256=[name=alice,password=secret]`.
 #[derive(Clone)]
 pub(super) struct User {
     name: String,
@@ -35,7 +36,7 @@ pub(super) struct User {
 
 const ITERATIONS_MAX: u32 = 16_384;
 
-/// A user as the command line names one.
+/// Parses the value of `--add-scram`.
 pub(super) fn user(text: &str) -> Result<User, String> {
     let mut random = [0; _];
     getrandom(&mut random, GetRandomFlags::empty()).map_err(|error| error.to_string())?;
@@ -43,9 +44,9 @@ pub(super) fn user(text: &str) -> Result<User, String> {
 }
 
 impl User {
-    /// `fresh_salt`: for whom no salt is said. No message holds a password.
+    /// `fresh_salt` is used if the text has no salt. Error messages never contain the password.
     fn parse(text: &str, fresh_salt: Bytes) -> Result<Self, String> {
-        let form = "not like SCRAM-SHA-256=[name=alice,password=secret]";
+        let form = "expected the form SCRAM-SHA-256=[name=alice,password=secret]";
         let (mechanism, said) = text.split_once("=[").ok_or(form)?;
         let hash =
             Hash::from_name(mechanism).ok_or("the mechanism is neither SCRAM-SHA-256 nor SCRAM-SHA-512")?;
@@ -57,12 +58,12 @@ impl User {
                 "name" => name = Some(value.to_owned()),
                 "password" => password = Some(value.to_owned()),
                 "salt" => salt = STANDARD.decode(value).map_err(|_| "the salt is not Base64")?.into(),
-                "iterations" => iterations = value.parse().map_err(|_| "`iterations` is no number")?,
-                _ => return Err("there are name, password, salt and iterations".to_owned()),
+                "iterations" => iterations = value.parse().map_err(|_| "`iterations` is not a number")?,
+                _ => return Err("unknown key; expected name, password, salt or iterations".to_owned()),
             }
         }
-        let name = name.filter(|it| !it.is_empty()).ok_or("it has no name")?;
-        let password = password.filter(|it| !it.is_empty()).ok_or("it has no password")?;
+        let name = name.filter(|it| !it.is_empty()).ok_or("the user has no name")?;
+        let password = password.filter(|it| !it.is_empty()).ok_or("the user has no password")?;
         let is_sane = (ITERATIONS_MIN..=ITERATIONS_MAX).contains(&iterations);
         let iterations = NonZeroU32::new(iterations).filter(|_| is_sane);
         let iterations = iterations.ok_or("`iterations` must be >= 4096 and <= 16384")?;
@@ -82,7 +83,7 @@ impl User {
     }
 }
 
-/// Durable when it returns.
+/// Writes the snapshot durably.
 pub(super) fn write(dir: &Path, users: &[User]) -> Result<(), Failure> {
     let folder = dir.join(METADATA_LOG);
     let failed = |error: io::Error| Failure::failed(format!("cannot write {}: {error}", folder.display()));
@@ -117,10 +118,10 @@ fn snapshot(users: &[User], now_ms: i64) -> Vec<u8> {
     for (control, records) in batches {
         let mut batch = BatchBuilder::new(BatchHeader { base_offset, control, ..BatchHeader::default() });
         for (key, value) in &records {
-            batch.append(now_ms, key.as_deref(), Some(value), &[]).expect("a few records are no full batch");
+            batch.append(now_ms, key.as_deref(), Some(value), &[]).expect("a few records fit in one batch");
         }
         base_offset += i64::from(batch.count());
-        bytes.extend(batch.build().expect("a few records are no full batch"));
+        bytes.extend(batch.build().expect("a few records fit in one batch"));
     }
     bytes
 }

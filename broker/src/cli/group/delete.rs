@@ -9,7 +9,7 @@ use crate::cli::output::Output;
   millstream group delete billing
   millstream group delete billing old-billing")]
 pub(crate) struct Arguments {
-    /// One or more names
+    /// The groups to delete
     #[arg(required = true, value_name = "GROUP")]
     names: Vec<String>,
     #[command(flatten)]

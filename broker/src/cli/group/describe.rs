@@ -15,12 +15,12 @@ use crate::cli::output::{JSON_VERSION, Output, Table};
   millstream group describe billing
   millstream group describe billing --json | jq '[.groups[0].partitions[].lag] | add'")]
 pub(crate) struct Arguments {
-    /// One or more names
+    /// The groups to describe
     #[arg(required = true, value_name = "GROUP")]
     names: Vec<String>,
     #[command(flatten)]
     brokers: Brokers,
-    /// For programs
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
@@ -47,12 +47,12 @@ struct Description {
 struct Partition {
     topic: String,
     index: i32,
-    /// Null where nothing was committed.
+    /// Null if no offset was committed.
     committed: Option<i64>,
-    /// Null where nobody could tell.
+    /// The partition's end offset. Null if it could not be queried.
     end: Option<i64>,
     lag: Option<i64>,
-    /// Whose it is.
+    /// The member that the partition is assigned to.
     member: Option<String>,
 }
 
@@ -62,7 +62,7 @@ struct Member {
     instance: Option<String>,
     client_id: String,
     host: String,
-    /// How many partitions it has; null where that is not what members share.
+    /// The number of assigned partitions. Null if the group does not use the consumer protocol.
     partitions: Option<usize>,
 }
 
@@ -130,7 +130,7 @@ fn description(client: &mut Client, name: &str, group: Group, committed: &Commit
     Description { name: name.to_owned(), kind, state, assignor, coordinator, partitions, members }
 }
 
-/// Where partitions end now, of those whose leader tells.
+/// Returns the current end offsets of the partitions whose leaders respond.
 fn ends(client: &mut Client, topic: &str, of_topic: &BTreeMap<i32, Option<i64>>) -> BTreeMap<i32, i64> {
     let Ok(topic) = client.topic(topic, Missing::Fails) else { return BTreeMap::new() };
     let asked: Vec<(i32, i64)> = of_topic.keys().map(|index| (*index, LATEST)).collect();
@@ -154,7 +154,7 @@ fn print(output: &mut Output<'_>, group: &Description) -> Result<(), Failure> {
     output.table(&facts)?;
     output.line("")?;
     if group.partitions.is_empty() {
-        output.line("Nothing is committed and nothing assigned.")?;
+        output.line("The group has no committed offsets and no assigned partitions.")?;
     } else {
         let mut table = Table::new(&["PARTITION", "COMMITTED", "END", "LAG", "MEMBER"]);
         let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());

@@ -14,10 +14,10 @@ use crate::cli::output::{JSON_VERSION, Output, Table};
 pub(crate) struct Arguments {
     #[command(flatten)]
     brokers: Brokers,
-    /// Only groups in this state: stable, empty, preparingrebalance, assigning ...
+    /// List only groups in this state: stable, empty, preparingrebalance, assigning ...
     #[arg(long)]
     state: Option<String>,
-    /// For programs
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }

@@ -1,4 +1,4 @@
-//! `millstream group reset-offsets`. Shows what it would do, and does it when told so.
+//! `millstream group reset-offsets`. Shows the new offsets, and commits them only with `--execute`.
 
 use std::collections::BTreeMap;
 
@@ -18,26 +18,27 @@ use crate::cli::output::{JSON_VERSION, Output, Table};
   millstream group reset-offsets billing --shift -100 --execute
   millstream group reset-offsets billing --topic orders --partitions 0,3 --to 4711 --execute")]
 pub(crate) struct Arguments {
-    /// The group
+    /// The consumer group
     group: String,
-    /// Of these topics; of all that the group has committed offsets for if none is named
+    /// Reset this topic; may be repeated; defaults to all topics with committed offsets
     #[arg(long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Only these partitions
+    /// Reset only these partitions
     #[arg(short, long, value_delimiter = ',')]
     partitions: Vec<i32>,
-    /// beginning, end, OFFSET, -N (so many before the end) or s@MS (the first record of that time or later)
+    /// The new position: beginning, end, OFFSET, -N (N before the end) or s@MS (the first record at or after
+    /// a timestamp)
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true, required_unless_present = "shift")]
     to: Option<String>,
-    /// So many records on from what is committed; back if negative
+    /// Move the committed offsets forward by N, or backward if N is negative
     #[arg(long, value_name = "N", allow_hyphen_values = true, conflicts_with = "to")]
     shift: Option<i64>,
-    /// Do it; without this only shown
+    /// Commit the new offsets; without this flag they are only shown
     #[arg(long)]
     execute: bool,
     #[command(flatten)]
     brokers: Brokers,
-    /// For programs
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
@@ -54,7 +55,7 @@ struct Listing<'a> {
 struct Row<'a> {
     topic: &'a str,
     index: i32,
-    /// Null where nothing was committed.
+    /// Null if no offset was committed.
     before: Option<i64>,
     after: i64,
 }
@@ -96,7 +97,8 @@ fn bounds(text: &str) -> Result<Bounds, String> {
     }
 }
 
-/// The partitions named; else those of a topic that was named, or those that have a committed offset.
+/// Returns the partitions to reset: those given with `--partitions`, else all partitions of an explicitly
+/// named topic, else those with a committed offset.
 fn wanted(arguments: &Arguments, topic: &Topic, committed: &BTreeMap<i32, i64>) -> Result<Vec<i32>, Failure> {
     let all = topic.partitions.iter().map(|partition| partition.index);
     if !arguments.partitions.is_empty() {
@@ -110,7 +112,7 @@ fn wanted(arguments: &Arguments, topic: &Topic, committed: &BTreeMap<i32, i64>) 
     Ok(all.filter(|index| is_named || committed.contains_key(index)).collect())
 }
 
-/// Within what the log holds.
+/// Returns the committed offsets plus `shift`, clamped to the log's range.
 fn shifted(
     client: &mut Client,
     topic: &Topic,
@@ -129,8 +131,8 @@ fn shifted(
             let text = format!("nothing is committed for {}", place(&topic.name, *index));
             return Err(Failure::failed(text));
         };
-        let low = earliest.remove(index).expect("asked for")?;
-        let high = latest.remove(index).expect("asked for")?;
+        let low = earliest.remove(index).expect("the partition was requested")?;
+        let high = latest.remove(index).expect("the partition was requested")?;
         offsets.insert(*index, offset.saturating_add(shift).clamp(low, high.max(low)));
     }
     Ok(offsets)

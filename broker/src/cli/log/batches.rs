@@ -1,4 +1,4 @@
-//! A log file, batch by batch, in as much memory as its largest batch takes.
+//! Reads a log file batch by batch, using only as much memory as its largest batch.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
@@ -15,25 +15,25 @@ pub(in crate::cli) struct BatchFile {
 }
 
 pub(in crate::cli) enum Next<'a> {
-    /// A batch and where it begins. Its checksum is not looked at, but for magic 0 and 1.
+    /// A batch and its position. The checksum is not verified, except for magic 0 and 1.
     Batch(u64, Entry<'a>),
     End,
-    /// What begins here is no batch, and so nothing behind it can be found.
+    /// The bytes here are not a batch, so nothing after them can be read.
     Stopped(Stopped),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cli) struct Stopped {
     pub(in crate::cli) position: u64,
-    /// To the end of the file.
+    /// The number of bytes from `position` to the end of the file.
     pub(in crate::cli) bytes_left: u64,
     pub(in crate::cli) why: String,
-    /// Room that was made ahead and not used yet.
+    /// Whether the rest of the file is zeros, which means unused preallocated space.
     pub(in crate::cli) is_zero: bool,
 }
 
 const READ_BYTES: usize = 1 << 20;
-/// Up to and with the magic: as much as tells how long a batch is.
+/// The header bytes up to and including the magic byte, which are enough to determine the batch length.
 const HEAD_BYTES: u64 = 17;
 const LENGTH_AT: usize = 8;
 
@@ -70,7 +70,7 @@ impl BatchFile {
             return self.stopped("the file became shorter while it was read");
         }
         let position = self.position;
-        // Asked twice, since a borrow that is returned in one arm would last through the other.
+        // Parsed twice, because a borrow that is returned from one match arm would extend through the other.
         if let Err(error) = Entry::parse(&self.batch) {
             return self.stopped(&error.to_string());
         }
@@ -83,9 +83,9 @@ impl BatchFile {
         (&mut self.reader).take(bytes).read_to_end(&mut self.batch).map(|_| ())
     }
 
-    /// The head is there and was found to be sound.
+    /// Returns the batch's length field. The header must have been read and validated.
     fn length_field(&self) -> u32 {
-        let field = self.batch[LENGTH_AT..].first_chunk().expect("the head holds the length");
+        let field = self.batch[LENGTH_AT..].first_chunk().expect("the header contains the length");
         u32::from_be_bytes(*field)
     }
 
@@ -129,7 +129,7 @@ mod tests {
         builder.build().unwrap()
     }
 
-    /// Positions of the batches, and where and why it stopped.
+    /// Returns the positions of the batches, and where and why reading stopped.
     fn read(bytes: &[u8]) -> (Vec<u64>, Option<Stopped>) {
         let folder = Folder::new("batches");
         let path = folder.path().join("00000000000000000000.log");
@@ -161,7 +161,7 @@ mod tests {
         let stopped = stopped.unwrap();
         assert_eq!((found, stopped.is_zero, stopped.bytes_left), (vec![0], true, 5000));
         let (_, stopped) = read(&[&batch[..], &[0; 5000], &batch].concat());
-        assert!(!stopped.unwrap().is_zero, "something lies behind the zeros");
+        assert!(!stopped.unwrap().is_zero, "data follows the zeros");
         let mut huge = batch.clone();
         huge[8..12].copy_from_slice(&i32::MAX.to_be_bytes());
         assert!(read(&huge).1.unwrap().why.contains("2147483659 bytes"));

@@ -1,4 +1,4 @@
-//! `millstream log dirs`: what lies in each data directory of the running brokers.
+//! `millstream log dirs`: shows the contents of each data directory of the running brokers.
 
 use indicatif::HumanBytes;
 use protocol::error_code::ErrorCode;
@@ -11,7 +11,7 @@ use crate::cli::output::{JSON_VERSION, Output, Table};
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "Asks running brokers. For directories that no broker runs on there is `millstream check-data-dir`.
+    after_help = "Queries running brokers. For the directories of a stopped broker, use `millstream check-data-dir`.
 
 Examples:
   millstream log dirs
@@ -21,10 +21,10 @@ Examples:
 pub(crate) struct Arguments {
     #[command(flatten)]
     brokers: Brokers,
-    /// Count this topic alone; may be repeated
+    /// Count only this topic; may be repeated
     #[arg(long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
-    /// For programs: also says each partition's size
+    /// Print JSON, including each partition's size
     #[arg(long)]
     json: bool,
 }
@@ -39,11 +39,11 @@ struct Listing {
 struct Directory {
     broker: i32,
     path: String,
-    /// Null if it can be used.
+    /// Null if the directory is online.
     error: Option<String>,
-    /// Of all partitions here.
+    /// The total size of the partitions in this directory.
     bytes: i64,
-    /// Of the disk; null where a broker is too old to say.
+    /// The size of the disk. Null if the broker is too old to report it.
     total_bytes: Option<i64>,
     usable_bytes: Option<i64>,
     partitions: Vec<Partition>,
@@ -54,9 +54,9 @@ struct Partition {
     topic: String,
     partition: i32,
     bytes: i64,
-    /// It is a copy on its way here.
+    /// Whether this is a future replica, which is being moved into this directory.
     is_future: bool,
-    /// What the copy lacks.
+    /// The number of offsets that the future replica is behind.
     offset_lag: i64,
 }
 

@@ -1,4 +1,4 @@
-//! `millstream log dump`: what is in the files, in the words of Kafka's own dump tool.
+//! `millstream log dump`: prints log files in the format of Kafka's `kafka-dump-log`.
 
 use std::fs;
 use std::io::{self, Write};
@@ -24,18 +24,16 @@ mod small_files;
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "Folders are searched for segments (.log), indexes (.index, .timeindex, .txnindex), producer \
-snapshots (.snapshot), metadata snapshots (.checkpoint), leader epochs and the other small files Kafka keeps there. \
-Ends with 1 if a file is damaged.
-
-Examples:
-  millstream log dump data/orders-0 --print-data-log
-  millstream log dump data/__cluster_metadata-0 --cluster-metadata-decoder
-  millstream log dump --deep data/orders-0/00000000000000000000.log
-  millstream log dump data/orders-0/leader-epoch-checkpoint"
+    after_help = "Directories are searched for segments (.log), indexes (.index, .timeindex, .txnindex), producer \
+         snapshots (.snapshot), metadata snapshots (.checkpoint), leader epoch checkpoints and Kafka's \
+         other small files. Exits with 1 if a file is corrupt.\n\nExamples:\n  millstream log dump \
+         data/orders-0 --print-data-log\n  millstream log dump data/__cluster_metadata-0 \
+         --cluster-metadata-decoder\n  millstream log dump --deep \
+         data/orders-0/00000000000000000000.log\n  millstream log dump \
+         data/orders-0/leader-epoch-checkpoint"
 )]
 pub(crate) struct Arguments {
-    /// Files or folders
+    /// Files or directories
     #[arg(required = true, value_name = "DIR_OR_FILE")]
     paths: Vec<PathBuf>,
     /// Print each record with key and payload
@@ -44,7 +42,7 @@ pub(crate) struct Arguments {
     /// Print each record without key and payload
     #[arg(long, visible_alias = "deep-iteration")]
     deep: bool,
-    /// Print what the records of the metadata log say
+    /// Decode and print the records of the metadata log
     #[arg(long, conflicts_with = "print_data_log")]
     cluster_metadata_decoder: bool,
 }
@@ -73,18 +71,18 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut output = Output::stdout();
     let dumped = dump_all(arguments, &mut output).and_then(|damaged| output.flush().map(|()| damaged));
     for (dir, note) in commit_log_notes(&arguments.paths) {
-        // Standard output is in the format of Kafka's tool.
+        // The notice goes to standard error, because standard output follows the format of Kafka's tool.
         let _ = writeln!(io::stderr(), "millstream: note: {}: {note}", dir.display());
     }
     let damaged = dumped?;
     match damaged {
         0 => Ok(()),
-        1 => Err(Failure::failed("one file is damaged")),
-        many => Err(Failure::failed(format!("{many} files are damaged"))),
+        1 => Err(Failure::failed("one file is corrupt")),
+        many => Err(Failure::failed(format!("{many} files are corrupt"))),
     }
 }
 
-/// Returns how many files are damaged.
+/// Returns the number of corrupt files.
 fn dump_all(arguments: &Arguments, output: &mut Output<'_>) -> Result<u32, Failure> {
     let mut files = Vec::new();
     for path in &arguments.paths {
@@ -93,12 +91,12 @@ fn dump_all(arguments: &Arguments, output: &mut Output<'_>) -> Result<u32, Failu
         } else if kind(path).is_some() {
             files.push(path.clone());
         } else {
-            let what = if path.exists() { "is no file of a log" } else { "does not exist" };
+            let what = if path.exists() { "is not a known type of log file" } else { "does not exist" };
             return Err(Failure::failed(format!("{} {what}", path.display())));
         }
     }
     if files.is_empty() {
-        return Err(Failure::failed("no file of a log is there"));
+        return Err(Failure::failed("no log files were found"));
     }
     let mut progress = Progress::beside_output(Unit::Bytes);
     let bytes = |path: &PathBuf| fs::metadata(path).map_or(0, |facts| facts.len());
@@ -137,7 +135,7 @@ enum Kind {
     Small(small_files::Kind),
 }
 
-/// By the file's name; files that compaction or deletion set aside are named like those they were.
+/// Determines a file's type from its name. Files that compaction or deletion has renamed keep their type.
 fn kind(path: &Path) -> Option<Kind> {
     use small_files::Kind as Small;
     let name = name(path);
@@ -162,13 +160,13 @@ fn kind(path: &Path) -> Option<Kind> {
     }
 }
 
-/// End offset and epoch in the name of a metadata snapshot.
+/// Parses the end offset and epoch from the name of a metadata snapshot.
 fn metadata_snapshot(name: &str) -> Option<(i64, i32)> {
     let (offset, epoch) = name.strip_suffix(".checkpoint")?.split_once('-')?;
     Some((offset.parse().ok()?, epoch.parse().ok()?))
 }
 
-/// Returns what is wrong, if something is.
+/// Prints the batches of a file. Returns a description of the first corruption, if any.
 fn batches(
     path: &Path,
     depth: Depth,
@@ -204,7 +202,7 @@ fn batches(
                 let (bytes, position) = (stopped.bytes_left, stopped.position);
                 if stopped.is_zero {
                     output
-                        .line(&format!("{bytes} bytes of room from byte {position} on are not used yet"))?;
+                        .line(&format!("{bytes} bytes of preallocated space from byte {position} on are unused"))?;
                     return Ok(damage);
                 }
                 let here = format!("at byte {position}: {}; {bytes} bytes are left", stopped.why);
@@ -241,7 +239,7 @@ fn batch_line(entry: &Entry<'_>, position: u64, is_valid: bool) -> String {
     )
 }
 
-/// Returns what is wrong, if something is.
+/// Prints the records of a batch. Returns a description of the corruption, if any.
 fn records(
     batch: &BatchView<'_>,
     depth: Depth,
@@ -320,7 +318,7 @@ fn time_name(batch: &BatchView<'_>) -> &'static str {
     if batch.has_log_append_time() { "LogAppendTime" } else { "CreateTime" }
 }
 
-/// As Java prints it.
+/// Formats the number like Java's `OptionalLong`.
 fn optional(number: Option<i64>) -> String {
     number.map_or_else(|| "OptionalLong.empty".to_owned(), |number| format!("OptionalLong[{number}]"))
 }

@@ -1,4 +1,4 @@
-//! `millstream log move`: has partitions moved to another data directory of their broker, while they are used.
+//! `millstream log move`: moves partitions to another data directory of their broker while they stay online.
 
 use std::collections::BTreeMap;
 
@@ -8,19 +8,17 @@ use crate::cli::output::Output;
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "The partitions stay in use. `millstream log dirs` shows how far each is. To call a move off, name the \
-directory in which the partition lies.
-
-Examples:
-  millstream log move orders-0 orders-1 --to /disk2/millstream"
+    after_help = "The partitions stay online. `millstream log dirs` shows their progress. To cancel a move, move \
+         the partition to its current directory.\n\nExamples:\n  millstream log move orders-0 orders-1 \
+         --to /disk2/millstream"
 )]
 pub(crate) struct Arguments {
     #[command(flatten)]
     brokers: Brokers,
-    /// What to move
+    /// The partitions to move
     #[arg(value_name = "TOPIC-PARTITION", required = true, value_parser = partition)]
     partitions: Vec<(String, i32)>,
-    /// The directory, by the absolute path that `millstream log dirs` shows
+    /// The target data directory, as the absolute path that `millstream log dirs` shows
     #[arg(long, value_name = "DIR")]
     to: String,
 }
@@ -29,7 +27,7 @@ fn partition(text: &str) -> Result<(String, i32), String> {
     let parts = text.rsplit_once('-').and_then(|(topic, index)| Some((topic, index.parse().ok()?)));
     match parts {
         Some((topic, index)) if !topic.is_empty() => Ok((topic.to_owned(), index)),
-        _ => Err("a partition is written as its folder is called, like orders-0".to_owned()),
+        _ => Err("expected TOPIC-PARTITION, such as orders-0".to_owned()),
     }
 }
 

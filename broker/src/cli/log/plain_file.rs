@@ -1,4 +1,4 @@
-//! A file as storage reads it, for commands that may block. Nothing is ever written.
+//! A blocking, read-only implementation of the storage crate's `File` trait, for offline commands.
 
 use std::fs;
 use std::io;
@@ -55,10 +55,10 @@ fn refused() -> LocalFuture<'static, io::Result<()>> {
     Box::pin(async { Err(io::ErrorKind::ReadOnlyFilesystem.into()) })
 }
 
-/// Of what waits for plain files only, and so for nothing.
+/// Runs a future that only reads a `PlainFile`, and is therefore ready on the first poll.
 pub(super) fn finished<T>(future: impl Future<Output = T>) -> T {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(done) => done,
-        Poll::Pending => unreachable!("a plain file answers at once"),
+        Poll::Pending => unreachable!("operations on a plain file complete immediately"),
     }
 }

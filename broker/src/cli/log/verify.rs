@@ -1,7 +1,7 @@
-//! `millstream log verify`: reads everything in a data directory and tells what is not as it was written.
+//! `millstream log verify`: reads everything in a data directory and reports corruption.
 //!
-//! A place is *damaged* if acknowledged records or what was flushed with them may be lost. What an unclean stop leaves behind above the
-//! recovery point, and the next start puts right, is only noted.
+//! A finding is *corruption* if acknowledged records, or data that was fsynced with them, may be lost. What
+//! an unclean shutdown leaves above the recovery point is only a note, because the next start repairs it.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -22,26 +22,24 @@ mod segment;
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "Lengths, checksums, offsets and leader epochs of every batch are checked, and that indexes, producer \
-snapshots and checkpoints agree with them. An append that a crash cut short is noted, not damage: the broker judges it the \
-same way when it starts. Nothing is changed. The broker must not run on the directory. Ends with 1 if something is damaged.
-
-Name the directory with the metadata log, too: it tells whether Apache Kafka ran since Millstream last took stock.
-
-Examples:
-  millstream log verify /var/lib/millstream
-  millstream log verify --deep data/orders-0"
+    after_help = "Checks the length, checksum, offsets and leader epoch of every batch, and that indexes, \
+         producer snapshots and checkpoints are consistent with them. An append torn by a crash is \
+         reported as a note, not as corruption; the broker treats it the same way at startup. Nothing is \
+         modified. The broker must be stopped. Exits with 1 if corruption is found.\n\nInclude the \
+         directory that has the metadata log: it shows whether Apache Kafka has run since Millstream \
+         last wrote its catalogue.\n\nExamples:\n  millstream log verify /var/lib/millstream\n  \
+         millstream log verify --deep data/orders-0"
 )]
 pub(crate) struct Arguments {
-    /// Data directories, or folders of single partitions
+    /// Data directories, or directories of single partitions
     #[arg(required = true, value_name = "DATA_DIR")]
     dirs: Vec<PathBuf>,
-    /// Unpack every batch and check each record, too
+    /// Also decompress every batch and check each record
     #[arg(long)]
     deep: bool,
 }
 
-/// What was looked at and what was found.
+/// Prints findings, and counts them and the verified partitions and segments.
 struct Findings<'w> {
     output: Output<'w>,
     progress: Progress,
@@ -53,7 +51,7 @@ struct Findings<'w> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Severity {
     Damage,
-    /// Of an unclean stop, or harmless.
+    /// Harmless, or a normal result of an unclean shutdown.
     Note,
 }
 
@@ -66,12 +64,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         0 => Ok(()),
         count => {
             let places = if count == 1 {
-                "one place is damaged".to_owned()
+                "found corruption in 1 place".to_owned()
             } else {
-                format!("{count} places are damaged")
+                format!("found corruption in {count} places")
             };
             let next =
-                "`millstream log dump FILE` shows what is around it; a replica or a backup may have it whole";
+                "inspect it with `millstream log dump FILE`; a replica or a backup may have the data intact";
             Err(Failure::failed(places).next(next))
         }
     }
@@ -130,7 +128,7 @@ impl<'w> Findings<'w> {
     }
 }
 
-/// Keeps brokers away while a directory is read; fails if one is at it.
+/// Takes a shared lock that keeps brokers from starting on the directory. Fails if a broker is running on it.
 fn locked(dir: &Path) -> Result<Option<DirLock>, Failure> {
     match DirLock::shared(dir) {
         Ok(lock) => Ok(Some(lock)),
@@ -138,14 +136,14 @@ fn locked(dir: &Path) -> Result<Option<DirLock>, Failure> {
         Err(LockError::Held(pid)) => {
             let who = pid.map_or_else(String::new, |pid| format!(" (process {pid})"));
             let text = format!(
-                "a broker runs on {}{who}, and what it is writing now would look damaged",
+                "a broker runs on {}{who}, so its writes in progress would appear corrupt",
                 dir.display()
             );
             Err(Failure::failed(text).next("stop the broker, or verify a snapshot of the filesystem"))
         }
         Err(LockError::Open { path, source }) => Err(unreadable(&path, &source)),
         Err(error @ LockError::Lock { .. }) => {
-            // A filesystem without locks cannot tell; better to read than to refuse.
+            // The filesystem does not support locks. Verify without a lock instead of failing.
             let _ = writeln!(io::stderr(), "millstream: {error}");
             Ok(None)
         }

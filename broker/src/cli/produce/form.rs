@@ -1,4 +1,4 @@
-//! How a line becomes a record.
+//! Converts an input line to a record.
 
 use crate::cli::envelope::Parcel;
 
@@ -6,17 +6,17 @@ use crate::cli::envelope::Parcel;
 pub(super) struct Form {
     pub(super) is_json: bool,
     pub(super) key_delimiter: Option<Vec<u8>>,
-    /// Of records that bring none.
+    /// The key for records that have none.
     pub(super) key: Option<Vec<u8>>,
-    /// After the record's own.
+    /// Appended after the record's own headers.
     pub(super) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-    /// Over what the record says.
+    /// Overrides the record's own partition.
     pub(super) partition: Option<i32>,
     pub(super) is_empty_null: bool,
 }
 
 impl Form {
-    /// `line` is without its line end. The error says what is wrong with it.
+    /// Parses `line`, which must not include its line ending.
     pub(super) fn parcel(&self, line: &[u8]) -> Result<Parcel, String> {
         let mut parcel = if self.is_json { Parcel::from_json(line)? } else { self.split(line) };
         parcel.key = parcel.key.or_else(|| self.key.clone());

@@ -1,4 +1,4 @@
-//! Lines from standard input or files, and whether the next one is already there.
+//! Reads lines from standard input or files, and detects whether the next read would block.
 #![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read plain files")]
 
 use std::fs::File;
@@ -7,9 +7,9 @@ use std::path::PathBuf;
 
 use crate::cli::failure::Failure;
 
-/// About one batch, so that a file is sent in batches as large as they may be.
+/// About one batch, so that a file is sent in full batches.
 const READ_BYTES: usize = 256 << 10;
-/// No broker takes such a record; most likely it is no text at all.
+/// No broker accepts a larger record, and such input is probably not text.
 const LINE_BYTES_MAX: usize = 256 << 20;
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 
@@ -18,12 +18,12 @@ pub(super) struct Input {
     reader: BufReader<Box<dyn Read>>,
     line: Vec<u8>,
     count: u64,
-    /// All there is to read, where that is known.
+    /// The total size of the input, or 0 if it is unknown.
     bytes: u64,
 }
 
 impl Input {
-    /// The files, opened before anything is sent; standard input if there are none.
+    /// Opens all files before anything is sent. Uses standard input if there are none.
     pub(super) fn all(files: &[PathBuf]) -> Result<Vec<Self>, Failure> {
         if files.is_empty() {
             return Ok(vec![Self::of("standard input", Box::new(io::stdin()))]);
@@ -43,7 +43,8 @@ impl Input {
         Self { name: name.to_owned(), reader, line: Vec::new(), count: 0, bytes: 0 }
     }
 
-    /// The next line without its end, be it Windows'. The last one may lack its end. A byte-order mark is no part of the first.
+    /// Returns the next line without its LF or CRLF ending, which the last line may lack. A byte-order mark
+    /// is stripped from the first line.
     pub(super) fn next_line(&mut self) -> Result<Option<&[u8]>, Failure> {
         self.line.clear();
         let limit = LINE_BYTES_MAX as u64 + 1;
@@ -58,11 +59,11 @@ impl Input {
         }
         if self.line.last() == Some(&b'\n') {
             self.line.pop();
-            // Kafka: its console producer does so, too.
+            // Kafka: the console producer also strips the carriage return.
             self.line.pop_if(|last| *last == b'\r');
         } else if self.line.len() > LINE_BYTES_MAX {
             return Err(Failure::failed(format!(
-                "{}: a line of more than {LINE_BYTES_MAX} bytes",
+                "{}: the line is longer than {LINE_BYTES_MAX} bytes",
                 self.place()
             )));
         }
@@ -74,7 +75,7 @@ impl Input {
             self.line.drain(..UTF8_MARK.len());
         }
         if self.is_utf16() {
-            let text = format!("{} is text in UTF-16, and would be sent garbled", self.name);
+            let text = format!("{} is text in UTF-16, which would be sent garbled", self.name);
             return Err(
                 Failure::failed(text).next("save it as UTF-8, or pipe it through `iconv -f UTF-16 -t UTF-8`")
             );
@@ -82,8 +83,8 @@ impl Input {
         Ok(())
     }
 
-    /// Of the first line. After the mark Latin letters are half zeros, and so is each end of a line; a record that only begins
-    /// as the mark does is let through.
+    /// Whether the first line looks like UTF-16: a byte-order mark, followed by the zero bytes of Latin
+    /// letters or of the line ending. A record that merely starts with the bytes of the mark is accepted.
     fn is_utf16(&self) -> bool {
         match self.line[..] {
             [0xff, 0xfe, 1..=255, 0, ..] | [0xfe, 0xff, 0, 1..=255, ..] => true,
@@ -99,12 +100,12 @@ impl Input {
         self.bytes
     }
 
-    /// Whether the next line may have to be waited for: what was collected should not wait with it.
+    /// Whether reading the next line may block, in which case the pending records should be flushed first.
     pub(super) fn would_wait(&self) -> bool {
         !self.reader.buffer().contains(&b'\n')
     }
 
-    /// Of the line that was read last.
+    /// Returns the input name and number of the line that was read last.
     pub(super) fn place(&self) -> String {
         format!("{}, line {}", self.name, self.count)
     }
@@ -149,8 +150,8 @@ mod tests {
     fn line_that_is_already_there_is_not_waited_for() {
         let mut input = Input::of("test", Box::new(&b"a\nb\nhalf"[..]));
         input.next_line().unwrap();
-        assert!(!input.would_wait(), "b is there");
+        assert!(!input.would_wait(), "line b is buffered");
         input.next_line().unwrap();
-        assert!(input.would_wait(), "half a line is no line");
+        assert!(input.would_wait(), "only a partial line is buffered");
     }
 }

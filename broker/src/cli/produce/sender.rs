@@ -1,4 +1,5 @@
-//! Collects records into batches and brings them to their leaders, each once if the producer is idempotent.
+//! Collects records into batches and sends them to the partition leaders, exactly once if the producer is
+//! idempotent.
 #![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read the clock")]
 
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ pub(super) struct Settings {
     pub(super) codec: Codec,
     pub(super) acks: i16,
     pub(super) is_idempotent: bool,
-    /// Of one batch before it is compressed.
+    /// The uncompressed size limit of one batch.
     pub(super) batch_bytes: usize,
     pub(super) is_verbose: bool,
 }
@@ -34,29 +35,29 @@ pub(super) struct Sender {
     client: Client,
     topic: Topic,
     settings: Settings,
-    /// Id and epoch.
+    /// The producer ID and epoch.
     producer: (i64, i16),
-    /// By partition, of the next record.
+    /// The sequence number of the next record, by partition.
     sequences: BTreeMap<i32, i32>,
     open: BTreeMap<i32, BatchBuilder>,
     open_bytes: usize,
-    /// Where records without a key go until the next flush.
+    /// The partition for records without a key, until the next flush.
     sticky: i32,
     sent: u64,
 }
 
-/// A batch that is on its way.
+/// A completed batch that has not been acknowledged yet.
 struct Batch {
     partition: i32,
     count: i32,
     records: Bytes,
 }
 
-/// Over all partitions, before everything is sent.
+/// The limit on buffered bytes over all partitions. Reaching it triggers a flush.
 const OPEN_BYTES_MAX: usize = 32 << 20;
-/// What a record takes besides key, value and headers; more than it can be.
+/// An upper bound on a record's size besides its key, value and headers.
 const RECORD_OVERHEAD_BYTES: usize = 32;
-/// From this version on Produce names topics by id.
+/// The first Produce version that identifies topics by ID.
 const PRODUCE_IDS_FROM: i16 = 13;
 
 impl Sender {
@@ -71,7 +72,7 @@ impl Sender {
         Ok(Self { client, topic, settings, producer, sequences, open, open_bytes: 0, sticky, sent: 0 })
     }
 
-    /// Records acknowledged so far; with `acks=0`, sent.
+    /// Returns the number of records acknowledged so far, or sent if `acks=0`.
     pub(super) fn sent(&self) -> u64 {
         self.sent
     }
@@ -128,7 +129,7 @@ impl Sender {
         }
     }
 
-    /// Sends what was collected and waits until it is acknowledged.
+    /// Sends the buffered records and waits until they are acknowledged.
     pub(super) fn flush(&mut self) -> Result<(), Failure> {
         let mut waiting = self.close_batches()?;
         let mut patience = Patience::new(self.client.timeout());
@@ -168,7 +169,8 @@ impl Sender {
         Ok(batches)
     }
 
-    /// One request to each leader, all before the first answer is read. Returns what has to be sent again, or cannot be.
+    /// Sends one request to each leader before reading any response. Returns the failed batches with their
+    /// errors.
     fn deliver(&mut self, batches: Vec<Batch>) -> Vec<(Batch, ClientError)> {
         let mut failed = Vec::new();
         let mut by_leader: BTreeMap<i32, Vec<Batch>> = BTreeMap::new();
@@ -228,7 +230,7 @@ impl Sender {
         for batch in batches {
             let answer = answers.get(&batch.partition);
             match answer.map_or(ErrorCode::NETWORK_EXCEPTION, |answer| ErrorCode(answer.error_code)) {
-                // The first attempt was written and only its answer was lost.
+                // A duplicate means that the first attempt was written and only its response was lost.
                 ErrorCode::NONE | ErrorCode::DUPLICATE_SEQUENCE_NUMBER => {
                     self.count(&batch);
                     self.tell(&batch, answer.map_or(-1, |answer| answer.base_offset));
@@ -250,7 +252,7 @@ impl Sender {
         if self.settings.is_verbose {
             let last_offset = base_offset + i64::from(batch.count) - 1;
             let (topic, partition, bytes) = (&self.topic.name, batch.partition, batch.records.len());
-            // Standard error is a comfort; the records are written whether or not it can be told.
+            // This output is informational, so a write error is ignored.
             let _ =
                 writeln!(io::stderr(), "{topic} [{partition}] {base_offset}..={last_offset}, {bytes} bytes");
         }
@@ -261,7 +263,7 @@ impl Sender {
         let is_final = |(_, error): &(Batch, ClientError)| !error.is_retriable();
         let at = failed.iter().position(is_final).unwrap_or(0);
         let failure = failed.into_iter().nth(at).map(|(_, error)| Failure::from(error));
-        match failure.expect("something failed") {
+        match failure.expect("at least one batch failed") {
             Failure::Told { code, text, next } => {
                 let text =
                     format!("{text} ({records} records not acknowledged, {} before them were)", self.sent);
@@ -272,7 +274,8 @@ impl Sender {
     }
 }
 
-/// The first partition from this one on that somebody leads, as Kafka's clients choose; this one if nobody leads any.
+/// Returns the first partition at or after `from` that has a leader, as Kafka's clients do, or `from` if none
+/// has.
 fn first_led(topic: &Topic, from: i32) -> i32 {
     let count = (topic.partitions.len() as i32).max(1);
     let mut in_turn = (0..count).map(|step| (from % count + step) % count);
@@ -280,7 +283,7 @@ fn first_led(topic: &Topic, from: i32) -> i32 {
     in_turn.find(is_led).unwrap_or(from % count)
 }
 
-/// Asks for a producer id.
+/// Requests a producer ID and epoch.
 fn introduce(client: &mut Client) -> Result<(i64, i16), ClientError> {
     let request = InitProducerIdRequest {
         transactional_id: None,
@@ -289,7 +292,7 @@ fn introduce(client: &mut Client) -> Result<(i64, i16), ClientError> {
     };
     client.retry(|client| {
         let answer: InitProducerIdResponse = client.ask(To::Any, &request, i16::MAX)?;
-        ClientError::check(answer.error_code, None, || "no producer id".to_owned())?;
+        ClientError::check(answer.error_code, None, || "cannot obtain a producer ID".to_owned())?;
         Ok((answer.producer_id, answer.producer_epoch))
     })
 }
@@ -297,12 +300,12 @@ fn introduce(client: &mut Client) -> Result<(i64, i16), ClientError> {
 fn with_way_out(error: ClientError) -> Failure {
     match error {
         error @ (ClientError::Refused { .. } | ClientError::Unserved { .. }) => Failure::from(error)
-            .next("--no-idempotence does without a producer id; a retry may then write a record twice"),
+            .next("--no-idempotence works without a producer ID, but a retry may then write a record twice"),
         error => error.into(),
     }
 }
 
-/// The same fate for all that was in a request.
+/// Fails all batches of a request. The first batch gets `error`, the others a retriable network error.
 fn blamed(batches: Vec<Batch>, error: ClientError, topic: &Topic) -> Vec<(Batch, ClientError)> {
     let mut first = Some(error);
     let fate = |batch: Batch| {

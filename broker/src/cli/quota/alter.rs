@@ -7,15 +7,13 @@ use crate::cli::output::Output;
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "Quotas of users and clients: producer_byte_rate, consumer_byte_rate (bytes a second),
-request_percentage (of one core's time), controller_mutation_rate (partitions created or deleted a second).
-Of addresses: connection_creation_rate (new connections a second). Each holds for one broker.
-
-Examples:
-  millstream quota set --user alice producer_byte_rate=1048576 consumer_byte_rate=2097152
-  millstream quota set --user alice --client etl request_percentage=50
-  millstream quota set --client-defaults producer_byte_rate=10485760
-  millstream quota set --ip 10.0.0.7 connection_creation_rate=5"
+    after_help = "Quotas for users and clients: producer_byte_rate and consumer_byte_rate (bytes per \
+         second),\nrequest_percentage (of one core's time), controller_mutation_rate (partitions created \
+         or deleted per second).\nQuota for IP addresses: connection_creation_rate (new connections per \
+         second). Each quota applies per broker.\n\nExamples:\n  millstream quota set --user alice \
+         producer_byte_rate=1048576 consumer_byte_rate=2097152\n  millstream quota set --user alice \
+         --client etl request_percentage=50\n  millstream quota set --client-defaults \
+         producer_byte_rate=10485760\n  millstream quota set --ip 10.0.0.7 connection_creation_rate=5"
 )]
 pub(crate) struct Set {
     #[command(flatten)]
@@ -25,7 +23,7 @@ pub(crate) struct Set {
     changes: Vec<(String, f64)>,
     #[command(flatten)]
     brokers: Brokers,
-    /// Only check whether it would work
+    /// Validate the changes without applying them
     #[arg(long)]
     dry_run: bool,
 }
@@ -37,12 +35,12 @@ pub(crate) struct Set {
 pub(crate) struct Remove {
     #[command(flatten)]
     whose: Whose,
-    /// One or more quotas
+    /// The quotas to remove
     #[arg(required = true, value_name = "QUOTA")]
     names: Vec<String>,
     #[command(flatten)]
     brokers: Brokers,
-    /// Only check whether it would work
+    /// Validate the changes without applying them
     #[arg(long)]
     dry_run: bool,
 }

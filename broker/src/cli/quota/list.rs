@@ -18,7 +18,7 @@ pub(crate) struct Arguments {
     whose: Whose,
     #[command(flatten)]
     brokers: Brokers,
-    /// For programs
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
@@ -29,7 +29,7 @@ struct Listing {
     quotas: Vec<Row>,
 }
 
-/// What is null does not matter; `<default>` stands for all others.
+/// One quota. A null component is not part of the entity, and `<default>` is the default entity.
 #[derive(Serialize)]
 struct Row {
     user: Option<String>,

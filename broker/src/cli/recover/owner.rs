@@ -1,4 +1,5 @@
-//! Root recovers as the user that the broker ran as: the broker could not write to files that root creates.
+//! When run as root, recovery switches to the broker's user, because the broker could not write to files that
+//! root creates.
 #![allow(clippy::disallowed_methods, reason = "before the core starts there is no reactor")]
 
 use std::collections::BTreeSet;
@@ -11,8 +12,8 @@ use rustix::thread::{self, CapabilitySet, CapabilitySets};
 
 use crate::cli::failure::Failure;
 
-/// `files` were created by the broker. Call it before any thread starts: credentials belong to a thread, and
-/// only later ones inherit them.
+/// Switches to the owner of `files`, which the broker created. Call it before any thread starts: credentials
+/// are per thread, and only later threads inherit them.
 pub(super) fn become_owner_of(files: &[&Path]) -> Result<(), Failure> {
     if !geteuid().is_root() {
         return Ok(());
@@ -28,7 +29,7 @@ pub(super) fn become_owner_of(files: &[&Path]) -> Result<(), Failure> {
     let Some(&(user, group)) = owners.first() else { return Ok(()) };
     if let Some((other, _)) = owners.iter().find(|(other, _)| *other != user) {
         let text = format!("the commit logs belong to different users, {user} and {other}");
-        return Err(Failure::failed(text).next("give all data directories to the broker's user: `chown -R`"));
+        return Err(Failure::failed(text).next("make the broker's user the owner of all data directories with `chown -R`"));
     }
     if user == 0 {
         return Ok(());
@@ -41,7 +42,7 @@ pub(super) fn become_owner_of(files: &[&Path]) -> Result<(), Failure> {
 }
 
 fn switch(user: Uid, group: Gid, groups: &[Gid]) -> rustix::io::Result<()> {
-    // A container's volume is below directories that only root may enter.
+    // Keep this capability, because a container's volume is below directories that only root may enter.
     let kept = thread::capabilities(None)?.permitted & CapabilitySet::DAC_READ_SEARCH;
     thread::set_keep_capabilities(true)?;
     thread::set_thread_groups(groups)?;

@@ -15,29 +15,29 @@ use crate::cli::output::Output;
   millstream topic create orders --partitions 12 --config retention.ms=86400000
   millstream topic create users --config cleanup.policy=compact --if-not-exists")]
 pub(crate) struct Arguments {
-    /// One or more names
+    /// The topics to create
     #[arg(required = true, value_name = "TOPIC")]
     names: Vec<String>,
     #[command(flatten)]
     brokers: Brokers,
-    /// How many partitions; the broker's num.partitions, if not said
+    /// Number of partitions; defaults to the broker's num.partitions
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// How many brokers keep each partition; the broker's default.replication.factor, if not said
+    /// Number of replicas of each partition; defaults to the broker's default.replication.factor
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// A topic setting by Kafka's name; may be repeated
+    /// A topic setting, with Kafka's name; may be repeated
     #[arg(long = "config", value_name = "KEY=VALUE", value_parser = setting)]
     configs: Vec<(String, String)>,
-    /// Be content with a topic that exists, whatever it looks like
+    /// Succeed if the topic already exists, even with a different configuration
     #[arg(long)]
     if_not_exists: bool,
-    /// Only check whether it would work
+    /// Validate the request without creating anything
     #[arg(long)]
     dry_run: bool,
 }
 
-/// The controller chooses.
+/// Lets the controller choose the default.
 const DEFAULT: i16 = -1;
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -82,7 +82,7 @@ fn creatable(arguments: &Arguments, name: &str) -> CreatableTopic {
 
 fn told(arguments: &Arguments, result: &CreatableTopicResult) -> String {
     let done = if arguments.dry_run { "could be created" } else { "created" };
-    // Brokers before version 5 of the answer do not say how many.
+    // Responses before version 5 do not include the counts.
     match (result.num_partitions, result.replication_factor) {
         (partitions @ 1.., replicas @ 1..) => {
             let (s, es) = (if partitions == 1 { "" } else { "s" }, if replicas == 1 { "" } else { "s" });
@@ -92,7 +92,7 @@ fn told(arguments: &Arguments, result: &CreatableTopicResult) -> String {
     }
 }
 
-/// `KEY=VALUE`. The value may be empty and may hold another `=`.
+/// Parses `KEY=VALUE`. The value may be empty or contain another `=`.
 fn setting(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.to_owned())),

@@ -1,4 +1,4 @@
-//! `millstream topic delete`. What it does cannot be undone, so it asks.
+//! `millstream topic delete`. Prompts for confirmation, because deletion cannot be undone.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -15,15 +15,15 @@ use crate::cli::output::Output;
   millstream topic delete orders
   millstream topic delete orders old-orders --yes")]
 pub(crate) struct Arguments {
-    /// One or more names
+    /// The topics to delete
     #[arg(required = true, value_name = "TOPIC")]
     names: Vec<String>,
     #[command(flatten)]
     brokers: Brokers,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     yes: bool,
-    /// Be content if a topic is not there
+    /// Succeed if a topic does not exist
     #[arg(long)]
     if_exists: bool,
 }
@@ -63,17 +63,17 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 fn confirm(names: &[String]) -> Result<(), Failure> {
     let listed = names.join(", ");
     if !io::stdin().is_terminal() {
-        let text = format!("deleting {listed} cannot be undone, and nobody is there to be asked");
-        return Err(Failure::usage(text).next("add --yes if that is what you want"));
+        let text = format!("deleting {listed} cannot be undone, and there is no terminal to prompt for confirmation");
+        return Err(Failure::usage(text).next("add --yes to confirm"));
     }
     let (word, noun) = (if names.len() == 1 { names[0].as_str() } else { "delete" }, "and all records in it");
-    let asked = write!(io::stderr(), "This deletes {listed} {noun}. Type `{word}` to go on: ");
+    let asked = write!(io::stderr(), "This deletes {listed} {noun}. Type `{word}` to continue: ");
     asked.and_then(|()| io::stderr().flush()).map_err(|error| Failure::of_output(&error))?;
     let mut typed = String::new();
     let read = io::stdin().read_line(&mut typed);
     match read {
         Ok(_) if typed.trim() == word => Ok(()),
         Ok(_) => Err(Failure::failed("nothing was deleted")),
-        Err(error) => Err(Failure::failed(format!("cannot read the answer: {error}"))),
+        Err(error) => Err(Failure::failed(format!("cannot read the confirmation: {error}"))),
     }
 }

@@ -18,12 +18,12 @@ use crate::cli::output::{JSON_VERSION, Output, Table};
 
 `millstream config get topic orders --all` shows every setting; `millstream config set topic orders` changes them.")]
 pub(crate) struct Arguments {
-    /// One or more names
+    /// The topics to describe
     #[arg(required = true, value_name = "TOPIC")]
     names: Vec<String>,
     #[command(flatten)]
     brokers: Brokers,
-    /// For programs
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
@@ -41,7 +41,7 @@ struct Description {
     internal: bool,
     replication_factor: usize,
     partitions: Vec<Partition>,
-    /// What is not the default; null where the broker does not tell.
+    /// The non-default settings. Null if the broker does not support DescribeConfigs.
     configs: Option<Vec<Config>>,
 }
 
@@ -53,7 +53,7 @@ struct Partition {
     replicas: Vec<i32>,
     isr: Vec<i32>,
     offline: Vec<i32>,
-    /// Null where nobody could tell.
+    /// The log start offset. Null if it could not be queried.
     start: Option<i64>,
     end: Option<i64>,
 }
@@ -89,14 +89,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     output.flush()
 }
 
-/// One end of every partition, of those whose leader tells.
+/// Returns the start or end offset of each partition whose leader responds.
 fn ends(client: &mut Client, topic: &Topic, end: i64) -> BTreeMap<i32, i64> {
     let asked: Vec<(i32, i64)> = topic.partitions.iter().map(|partition| (partition.index, end)).collect();
     let found = client.offsets(topic, &asked, Isolation::ReadUncommitted);
     found.into_iter().filter_map(|(index, offset)| Some((index, offset.ok()?))).collect()
 }
 
-/// What is not the default.
+/// Returns the topic's non-default settings.
 fn configs(client: &mut Client, name: &str) -> Result<Option<Vec<Config>>, ClientError> {
     let resource = Resource { kind: ResourceKind::Topic, name: name.to_owned() };
     let settings = match client.describe_configs(&resource, &[]) {
@@ -160,7 +160,7 @@ fn print(output: &mut Output<'_>, topic: &Description) -> Result<(), Failure> {
     output.table(&table)?;
     output.line("")?;
     let Some(configs) = &topic.configs else {
-        return output.line("The broker does not tell its configuration.");
+        return output.line("The broker does not support describing the topic's configuration.");
     };
     if configs.is_empty() {
         return output.line("Every setting has its default.");

@@ -13,10 +13,10 @@ use crate::cli::output::{JSON_VERSION, Output, Table};
 pub(crate) struct Arguments {
     #[command(flatten)]
     brokers: Brokers,
-    /// Show the broker's own topics, too
+    /// Include internal topics
     #[arg(long)]
     internal: bool,
-    /// For programs
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }

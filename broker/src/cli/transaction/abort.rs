@@ -11,14 +11,14 @@ use crate::cli::output::Output;
   millstream transaction abort billing-1
   millstream transaction abort --hanging --topic orders")]
 pub(crate) struct Arguments {
-    /// Transactional ids whose producers are shut out
+    /// The transactional IDs whose producers are fenced
     #[arg(required_unless_present = "hanging", conflicts_with = "hanging", value_name = "ID")]
     ids: Vec<String>,
     #[command(flatten)]
     brokers: Brokers,
     #[command(flatten)]
     hanging: Hanging,
-    /// Also abort those of which the coordinator recorded a commit; their records are lost
+    /// Also abort transactions for which the coordinator recorded a commit; their records are lost
     #[arg(long, requires = "hanging")]
     force: bool,
 }
@@ -26,7 +26,7 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = Client::connect(&arguments.brokers)?;
     for id in &arguments.ids {
-        // Whoever introduces itself under an id makes it.
+        // Check that the ID exists, because InitProducerId would create it.
         client.retry(|client| client.transaction(id))?.ok_or_else(|| no_such_id(id))?;
     }
     let mut output = Output::stdout();

@@ -14,12 +14,12 @@ use crate::cli::output::{JSON_VERSION, Output, Table};
   millstream transaction describe billing-1
   millstream transaction describe billing-1 --json | jq '.transactions[0].partitions'")]
 pub(crate) struct Arguments {
-    /// One or more transactional ids
+    /// The transactional IDs to describe
     #[arg(required = true, value_name = "ID")]
     ids: Vec<String>,
     #[command(flatten)]
     brokers: Brokers,
-    /// For programs
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
@@ -37,7 +37,7 @@ struct Description {
     producer_id: i64,
     producer_epoch: i16,
     timeout_ms: i32,
-    /// Null where none has begun.
+    /// How long the transaction has been open. Null if none is open.
     open_ms: Option<i64>,
     partitions: Vec<Partition>,
 }

@@ -1,5 +1,5 @@
-//! Transactions that are open in a partition, and of which no coordinator knows: nobody will ever end them, and readers of committed
-//! records do not get past them.
+//! Finds and ends hanging transactions, which are open in a partition but unknown to every coordinator. They
+//! never end on their own, and they block `read_committed` consumers.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,13 @@ use crate::cli::output::Output;
 
 #[derive(clap::Args)]
 pub(super) struct Hanging {
-    /// Transactions that nobody will end, because no coordinator knows of them
+    /// Select hanging transactions, which are open in a partition but unknown to every coordinator
     #[arg(long)]
     pub(super) hanging: bool,
-    /// Where to look for them; all topics if none is named
+    /// The topics to search; defaults to all topics
     #[arg(long, value_name = "TOPIC", requires = "hanging")]
     topic: Vec<String>,
-    /// How long their producers must have been silent: transaction.max.timeout.ms of the brokers, or more
+    /// Minimum time since the producer's last write; use at least the brokers' transaction.max.timeout.ms
     #[arg(long, value_name = "SECONDS", requires = "hanging", default_value_t = 900)]
     silent_for: u32,
 }
@@ -53,8 +53,8 @@ impl Hanging {
                 hanging.push(open);
             }
         }
-        // A transaction that ended while the coordinators were asked is unknown to them, too. A marker for it could
-        // end its producer's next one.
+        // A transaction that ended while the coordinators were being queried is also unknown to them. Check
+        // again, because a marker for it could end its producer's next transaction.
         let mut still_open = Vec::new();
         for topic in topics.iter().filter(|topic| hanging.iter().any(|it| it.topic == topic.name)) {
             still_open.extend(client.retry(|client| client.open_transactions(topic))?);
@@ -63,7 +63,8 @@ impl Hanging {
         Ok(hanging)
     }
 
-    /// Ends those for which that agrees with what their coordinators recorded; with `force`, all.
+    /// Commits or aborts the hanging transactions for which that matches the coordinator's log, or all of
+    /// them with `force`.
     pub(super) fn end(&self, client: &mut Client, is_commit: bool, force: bool) -> Result<(), Failure> {
         let found = self.find(client)?;
         let history = if force || found.is_empty() { None } else { Some(History::read(client, &found)?) };
@@ -89,14 +90,15 @@ impl Hanging {
     }
 }
 
-/// A commit needs proof. An abort is the usual end of what nobody knows, and needs only that no commit is on record.
+/// Returns why the transaction must not be ended this way, if there is a reason. A commit needs proof in the
+/// coordinator's log. An abort is the default outcome and only needs the absence of a recorded commit.
 fn objection(open: &Open, recorded: Recorded, is_commit: bool) -> Option<Failure> {
-    const CHOOSE: &str = "one marker decides all these records: with --force, `transaction commit` shows them all to \
-                          consumers and `transaction abort` drops them all";
+    const CHOOSE: &str = "a single marker ends all these records: with --force, `transaction commit` makes them all \
+         visible to consumers and `transaction abort` discards them all";
     let Recorded { commits, aborts, is_complete, is_in_progress } = recorded;
     let (why, next) = match is_commit {
         _ if is_in_progress => {
-            ("its producer has begun another transaction there".to_owned(), "stop the producer and try again")
+            ("its producer has started another transaction in that partition".to_owned(), "stop the producer and try again")
         }
         _ if commits > 0 && aborts > 0 => {
             (format!("it spans {commits} committed and {aborts} aborted transactions"), CHOOSE)
@@ -105,15 +107,16 @@ fn objection(open: &Open, recorded: Recorded, is_commit: bool) -> Option<Failure
         false if commits == 0 => return None,
         true if aborts > 0 => (
             "the coordinator recorded an abort".to_owned(),
-            "`millstream transaction abort --hanging` ends it",
+            "abort it with `millstream transaction abort --hanging`",
         ),
         false if is_complete => (
             "the coordinator recorded a commit".to_owned(),
-            "`millstream transaction commit --hanging` ends it",
+            "commit it with `millstream transaction commit --hanging`",
         ),
         _ => (
             format!(
-                "the coordinator's log does not tell how all of it ended ({commits} commits are on record)"
+                "the coordinator's log does not show the outcome of all its records ({commits} commits \
+                 are on record)"
             ),
             CHOOSE,
         ),

@@ -1,4 +1,4 @@
-//! Reads what coordinators recorded of some producers from `__transaction_state`.
+//! Reads the transaction history of selected producers from `__transaction_state`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::cli::client::{Client, ClientError, EARLIEST, Isolation, Topic};
 use crate::cli::failure::Failure;
 use crate::partition::records::BATCH_BYTES_MAX;
 
-/// In log order, by producer id.
+/// Transaction states in log order, by producer ID.
 type Entries = BTreeMap<i64, Vec<Transaction>>;
 
 pub(super) struct History {
@@ -27,7 +27,8 @@ impl History {
     pub(super) fn read(client: &mut Client, hanging: &[Open]) -> Result<Self, Failure> {
         let unread = |error: ClientError| {
             Failure::from(error)
-                .next("the coordinators' log tells how transactions ended; --force does without it")
+                .next("the outcome of a transaction is read from the coordinators' log; --force skips that \
+                     check")
         };
         let mut first_epochs = BTreeMap::new();
         for open in hanging {
@@ -46,7 +47,8 @@ impl History {
     }
 }
 
-/// 0, which rules out no transaction, if the batch is deleted.
+/// Returns the producer epoch of the transaction's first batch. If the batch was deleted, returns 0, which
+/// excludes no transaction.
 fn first_epoch(client: &mut Client, open: &Open) -> Result<i16, ClientError> {
     let bytes = match client.batches_from(open.leader, (&open.topic, open.index), open.start_offset) {
         Err(error) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => return Ok(0),
@@ -58,13 +60,14 @@ fn first_epoch(client: &mut Client, open: &Open) -> Result<i16, ClientError> {
     Ok(first.filter(is_it).map_or(0, |batch| batch.producer_epoch()))
 }
 
-/// Compaction during one pass could leave a gap in what that sees; then two passes differ.
+/// Reads the entries twice. Compaction during one pass could leave a gap in its result, which shows as a
+/// difference between the passes.
 fn read_twice(client: &mut Client, producers: &BTreeSet<i64>) -> Result<Entries, ClientError> {
     let Some(topic) = client.transactions_topic()? else { return Ok(Entries::new()) };
     let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     let mut ids = client.transactional_ids(None)?;
     ids.retain(|it| producers.contains(&it.producer_id));
-    // An id that has expired may still have records, in any partition.
+    // An expired transactional ID may still have records, and they can be in any partition.
     let indexes: BTreeSet<i32> = match ids.len() == producers.len() {
         true => ids.iter().map(|it| partition_of_coordinator(&it.id, count)).collect(),
         false => (0..count).collect(),
@@ -111,7 +114,7 @@ fn read_partition(
             offset = batch.next_offset();
         }
         if offset == before && offset < end {
-            return Err(damaged("the broker sends no whole batch".to_owned()));
+            return Err(damaged("the broker returned no complete batch".to_owned()));
         }
     }
     Ok(())

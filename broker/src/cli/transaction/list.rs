@@ -17,12 +17,13 @@ use crate::cli::output::{JSON_VERSION, Output, Table};
 pub(crate) struct Arguments {
     #[command(flatten)]
     brokers: Brokers,
-    /// Only ids in this state: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort
+    /// List only IDs in this state: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit,
+    /// CompleteAbort
     #[arg(long, conflicts_with = "hanging")]
     state: Option<String>,
     #[command(flatten)]
     hanging: Hanging,
-    /// For programs
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }

@@ -1,26 +1,27 @@
-//! How the transactions ended that a partition has open, by their coordinator's records.
+//! Determines from the coordinator's log how the transactions that are still open in a partition ended.
 //!
-//! A partition knows no boundaries between transactions but markers. If the markers of several were refused, it has
-//! their records as one open transaction, and one marker decides them all.
+//! Markers are the only transaction boundaries that a partition sees. If the markers of several transactions
+//! were rejected, their records form one open transaction, and a single marker ends them all.
 
 use cluster::transactions::{ClientVersion, Transaction, TransactionState};
 
 use crate::cli::client::transactions::Open;
 
-/// The decisions whose markers a partition lacks.
+/// The commit and abort decisions whose markers are missing from a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Recorded {
     pub(super) commits: usize,
     pub(super) aborts: usize,
-    /// These are all: compaction has removed none, and no record is newer than the last.
+    /// Whether the counts are complete: compaction has removed no decision, and no record is newer than the
+    /// last decision.
     pub(super) is_complete: bool,
     /// The producer's latest transaction includes the partition, and the coordinator has yet to end it.
     pub(super) is_in_progress: bool,
 }
 
 impl Recorded {
-    /// `entries`: the producer's records in `__transaction_state`. They have no gaps, because compaction removes an
-    /// id's older records first. `first_epoch`: no open record is older.
+    /// `entries` are the producer's records in `__transaction_state`. They have no gaps, because compaction
+    /// removes an ID's older records first. `first_epoch` is the producer epoch of the oldest open record.
     pub(super) fn of(entries: &[Transaction], open: &Open, first_epoch: i16) -> Self {
         let includes =
             |it: &Transaction| it.partitions.get(&*open.topic).is_some_and(|of| of.contains(&open.index));
@@ -35,7 +36,8 @@ impl Recorded {
                 recorded = Self { is_complete: true, ..Self::default() };
                 continue;
             }
-            // The one marker that partitions refused: it claimed a new epoch and had that of the records.
+            // Partitions rejected only one kind of marker: one that claimed a new epoch but carried the epoch
+            // of the records.
             let claims_new_epoch = transaction.client_version == ClientVersion::RaisesEpoch;
             // Compaction has removed the decision, and with it the list of partitions.
             if previous.is_none() && transaction.state == TransactionState::CompleteCommit {
@@ -54,7 +56,8 @@ impl Recorded {
                 recorded.aborts += 1;
             }
         }
-        // A partition that has a transaction open takes its producer's records without asking the coordinator.
+        // While a transaction is open, a partition accepts the producer's records without verifying them with
+        // the coordinator.
         recorded.is_complete &= open.last_ms <= decided_ms;
         Self { is_in_progress: before.is_some_and(includes), ..recorded }
     }
@@ -67,13 +70,14 @@ mod tests {
 
     use super::*;
 
-    /// Each word is an epoch and a state: `E`mpty, `O`ngoing, prepare `C`ommit or `A`bort, `D`one. `k` behind it: the
-    /// decision says that it keeps the epoch; `x`: of another partition.
+    /// Each word of `history` is an epoch and a state: `E`mpty, `O`ngoing, prepare `C`ommit or `A`bort,
+    /// `D`one. The suffix `k` marks a decision that keeps the epoch, and `x` a transaction on another
+    /// partition.
     fn check(history: &str, first_epoch: i16) -> (usize, usize, bool, bool) {
         check_with(history, first_epoch, 0)
     }
 
-    /// All entries are of time 0.
+    /// All entries have timestamp 0.
     fn check_with(history: &str, first_epoch: i16, last_ms: i64) -> (usize, usize, bool, bool) {
         let entry = |word: &str| {
             let status = "EOCAD".find(&word[1..2]).unwrap();
@@ -115,8 +119,8 @@ mod tests {
         assert_eq!(check("0E 0Ox 0Ax 0D 0O 0C 0D 0Ox", 0), (1, 0, true, false), "another partition");
         assert_eq!(check("0E 0O 0A 0D 1E 1O 1C 1D", 1), (1, 0, true, false), "an earlier epoch");
         assert_eq!(check("0E 0O 0Ak 0D 0O 0C 0D", 0), (1, 0, true, false), "its marker was written");
-        assert_eq!(check("0E 0O 1A 1D 2E 2O 2C 2D", 0), (1, 0, true, false), "so was this one's");
-        assert_eq!(check("0E 0O 0Ck 0D", 0), (0, 0, true, false), "what is open came after its marker");
+        assert_eq!(check("0E 0O 1A 1D 2E 2O 2C 2D", 0), (1, 0, true, false), "the abort's marker was written");
+        assert_eq!(check("0E 0O 0Ck 0D", 0), (0, 0, true, false), "the open records came after the marker");
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! `millstream user add`.
-#![allow(clippy::disallowed_methods, reason = "a command reads a password where its user keeps it")]
+#![allow(clippy::disallowed_methods, reason = "this command reads a password from a file or the terminal")]
 
 use std::fs;
 use std::io::{self, BufRead, IsTerminal, Write};
@@ -16,23 +16,21 @@ use crate::security::scram::ITERATIONS_MIN;
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "The password is asked for, or read from the first line of standard input or of a file. The broker
-never gets it: what it keeps can check a password, and cannot log in with it.
-
-Examples:
-  millstream user add alice
-  millstream user add alice --mechanism SCRAM-SHA-512 --password-file alice.txt"
+    after_help = "The password is read from a prompt, or from the first line of standard input or a file. It is \
+         never sent to the broker, which stores only a credential that can verify the password but \
+         cannot be used to authenticate.\n\nExamples:\n  millstream user add alice\n  millstream user \
+         add alice --mechanism SCRAM-SHA-512 --password-file alice.txt"
 )]
 pub(crate) struct Arguments {
-    /// The user's name
+    /// The user name
     name: String,
-    /// How the user will log in; by either way, if not said
+    /// The SCRAM mechanism; defaults to both
     #[arg(long, value_enum, ignore_case = true)]
     mechanism: Option<Mechanism>,
-    /// A file that holds the password
+    /// Read the password from this file
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
-    /// How much work a guess is
+    /// The SCRAM iteration count; a higher count makes guessing the password more expensive
     #[arg(long, value_name = "N", default_value_t = ITERATIONS_MIN, value_parser = clap::value_parser!(u32).range(4096..=16384))]
     iterations: u32,
     #[command(flatten)]
@@ -51,7 +49,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if password.is_empty() {
         return Err(Failure::usage("the password is empty"));
     }
-    let iterations = NonZeroU32::new(arguments.iterations).expect("bounded from below");
+    let iterations = NonZeroU32::new(arguments.iterations).expect("clap enforces a minimum of 4096");
     let mut client = Client::connect(&arguments.brokers)?;
     let mechanisms = arguments.mechanism.map_or_else(|| Mechanism::ALL.to_vec(), |it| vec![it]);
     for mechanism in mechanisms {
@@ -59,7 +57,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             .retry(|client| client.set_password(&arguments.name, mechanism.hash(), password, iterations))?;
     }
     let mut output = Output::stdout();
-    output.line(&format!("{} can log in", arguments.name))?;
+    output.line(&format!("{} can now authenticate", arguments.name))?;
     output.flush()
 }
 
@@ -74,8 +72,8 @@ fn asked(user: &str) -> Result<String, Failure> {
     let shown = tcgetattr(&input).map_err(|error| failed(error.into()))?;
     let mut hidden = shown.clone();
     hidden.local_modes.remove(LocalModes::ECHO);
-    // Nobody is left to be asked if standard error is gone.
-    let _ = write!(io::stderr().lock(), "Password of {user}: ");
+    // Read the password even if the prompt cannot be written.
+    let _ = write!(io::stderr().lock(), "Password for {user}: ");
     tcsetattr(&input, OptionalActions::Flush, &hidden).map_err(|error| failed(error.into()))?;
     let read = input.lock().read_line(&mut line);
     let restored = tcsetattr(&input, OptionalActions::Flush, &shown);

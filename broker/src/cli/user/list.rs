@@ -14,7 +14,7 @@ use crate::cli::output::{JSON_VERSION, Output, Table};
 pub(crate) struct Arguments {
     #[command(flatten)]
     brokers: Brokers,
-    /// For programs
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
@@ -25,7 +25,7 @@ struct Listing {
     users: Vec<Row>,
 }
 
-/// One way in which a user logs in.
+/// One SCRAM credential of a user.
 #[derive(Serialize)]
 struct Row {
     name: String,

@@ -6,16 +6,16 @@ use crate::cli::failure::{Failure, all_told};
 use crate::cli::output::Output;
 
 #[derive(clap::Args)]
-#[command(after_help = "Who is connected stays until the connection ends.
+#[command(after_help = "Existing connections of the user stay open.
 
 Examples:
   millstream user remove alice
   millstream user remove alice --mechanism SCRAM-SHA-256")]
 pub(crate) struct Arguments {
-    /// One or more names
+    /// The users to remove
     #[arg(required = true, value_name = "USER")]
     names: Vec<String>,
-    /// Only this way to log in; all, if not said
+    /// Remove only the credential for this mechanism; defaults to all
     #[arg(long, value_enum, ignore_case = true)]
     mechanism: Option<Mechanism>,
     #[command(flatten)]

@@ -1,19 +1,20 @@
-//! New topics.
+//! Settings for creating and deleting topics.
 
 use super::*;
 
 #[rustfmt::skip]
 pub(super) const SETTINGS: &[BrokerSetting] = &[
     row("num.partitions", Int, Text("1"), AtLeast(1), Medium, ReadOnly, Honoured,
-        "Partitions of a new topic whose creator does not say."),
+        "Default number of partitions of a new topic."),
     row("default.replication.factor", Int, Text("1"), Any, Medium, ReadOnly, Honoured,
-        "Replicas of a topic that a member creates on first use; if not set, the controllers' default. A single node has one."),
+        "Replication factor of topics that a broker in a cluster creates automatically; defaults to the \
+         controllers' setting. Always 1 on a single node."),
     row("auto.create.topics.enable", Boolean, Text("true"), Any, High, ReadOnly, Honoured,
-        "Whether asking for a topic that does not exist creates it."),
+        "Whether a topic is created automatically when a client first requests it."),
     row("delete.topic.enable", Boolean, Text("true"), Any, High, ReadOnly, Honoured,
         "Whether topics can be deleted."),
     row("create.topic.policy.class.name", Class, Null, Any, Low, ReadOnly, NotYet,
-        "Plug-in that may refuse new topics."),
+        "Plug-in that may reject new topics."),
     row("alter.config.policy.class.name", Class, Null, Any, Low, ReadOnly, NotYet,
-        "Plug-in that may refuse changes of settings."),
+        "Plug-in that may reject configuration changes."),
 ];

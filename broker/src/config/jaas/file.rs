@@ -1,4 +1,4 @@
-//! The JAAS file that `KAFKA_OPTS` names: `SECTION { ENTRY ... };`, any number of times.
+//! Parses the JAAS file specified in `KAFKA_OPTS`: any number of `SECTION { ENTRY ... };`.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,10 @@ pub(crate) struct JaasFile {
 }
 
 impl JaasFile {
-    /// `None` if `KAFKA_OPTS` names no file.
+    /// Reads the file. Returns `None` if `KAFKA_OPTS` specifies none.
     pub(crate) fn read(java: &JavaOptions) -> Result<Option<Self>, String> {
         let Some(location) = java.property(JAAS_FILE) else { return Ok(None) };
-        // A second `=` tells Java to read no other file, and the location may be a URL.
+        // A second `=` makes Java ignore all other JAAS files, and the location may be a URL.
         let location = java.expand(location.strip_prefix('=').unwrap_or(location));
         let location =
             location.ok_or_else(|| format!("`-D{JAAS_FILE}` in KAFKA_OPTS has an undefined `${{...}}`"))?;
@@ -30,13 +30,13 @@ impl JaasFile {
         }
     }
 
-    /// The options for a login module in the first of the sections that exists. Later sections are not
+    /// Returns the options for `module` in the first of `sections` that exists. Later sections are not
     /// searched.
     pub(crate) fn entry(&self, sections: &[&str], module: &str) -> Option<JaasEntry> {
         let (name, entries) = sections.iter().find_map(|name| self.sections.get_key_value(*name))?;
         let mut entries = entries.iter().filter(|entry| entry.module == module).cloned();
         let mut merged = entries.next()?;
-        // Kafka: the first entry that has an option decides it.
+        // Kafka: the first entry that sets an option wins.
         for (option, value) in entries.flat_map(|entry| entry.options) {
             merged.options.entry(option).or_insert(value);
         }
@@ -62,7 +62,7 @@ fn sections(
             match tokens.next()? {
                 Token::Sign('}') => break,
                 Token::Text(class) => entries.push(expanded(JaasEntry::read(&class, tokens)?, java)?),
-                _ => return Err("expected a login module or `}`"),
+                _ => return Err("expected a `LoginModule` class or `}`"),
             }
         }
         if tokens.next()? != Token::Sign(';') {
@@ -77,7 +77,8 @@ fn sections(
     Ok(sections)
 }
 
-/// The property is not named in an error: `${` may be a part of a password.
+/// Expands `${property}` in the options. An error does not name the property, because `${` may be part of a
+/// password.
 fn expanded(mut entry: JaasEntry, java: &JavaOptions) -> Result<JaasEntry, &'static str> {
     const UNDEFINED: &str =
         "a `${...}` in this entry is empty or undefined; define it with `-D` in KAFKA_OPTS";

@@ -53,12 +53,13 @@ impl<'a> Tokenizer<'a> {
                 self.rest = chars.as_str();
                 Ok(Token::Sign(sign))
             }
-            Some('#') if !self.consumed().ends_with('=') => Err("`#` does not begin a comment; use `//`"),
+            Some('#') if !self.consumed().ends_with('=') => Err("`#` does not start a comment; use `//`"),
             Some(_) => self.word().map(Token::Text),
         }
     }
 
-    /// Java takes even a single `/` for the beginning of a comment. One that is not closed runs to the end.
+    /// Java treats even a single `/` as the start of a comment. An unclosed comment runs to the end of the
+    /// text.
     fn skip_comments(&mut self) {
         loop {
             self.rest = self.rest.trim_start_matches(is_space);
@@ -80,19 +81,19 @@ impl<'a> Tokenizer<'a> {
         };
         let end = self.rest.char_indices().find(ends_word).map_or(self.rest.len(), |(at, _)| at);
         let (word, rest) = self.rest.split_at(end);
-        // Java cuts the word at the slash and ignores the rest of the line. On the last line that loses the
-        // `;`, so only the whole word can be meant. Elsewhere either reading could grant what was not
-        // intended.
+        // Java truncates the word at the slash and ignores the rest of the line. On the last line that would
+        // drop the `;`, so the entire word must be meant. Elsewhere, either interpretation could grant
+        // unintended access.
         if word.contains('/') && rest.trim_end().contains(LINE_ENDS) {
             return Err(
-                "an unquoted value contains `/`, which begins a comment in Java; put the value in quotes",
+                "an unquoted value contains `/`, which starts a comment in Java; put the value in quotes",
             );
         }
         self.rest = rest;
         Ok(word.to_owned())
     }
 
-    /// The end of the line also closes the quotation.
+    /// Reads a quoted string. The end of the line also closes it.
     fn quoted(&mut self, quote: char) -> Result<String, &'static str> {
         const UNCLOSED: &str = "a quotation mark is not closed";
         let mut text = String::new();

@@ -67,7 +67,7 @@ fn what_the_file_protects_is_not_given_away() {
         let refused = refused(line);
         assert!(
             refused.starts_with("server.properties:1:1: ")
-                && refused.ends_with(&format!("say `--set {off}`")),
+                && refused.ends_with(&format!("pass `--set {off}`")),
             "{refused}"
         );
         load(line.as_bytes(), &[off]).unwrap();
@@ -106,7 +106,7 @@ fn a_member_of_a_cluster_is_taken_and_one_with_zookeeper_refused_with_a_remedy()
     let said = refused(ZOOKEEPER);
     assert!(said.starts_with("server.properties:6:1: ") && said.contains("KRaft"), "{said}");
     let config = load(ZOOKEEPER.as_bytes(), &["process.roles=broker,controller"]).unwrap();
-    assert_eq!(config.node_id, 3, "the old name of node.id counts");
+    assert_eq!(config.node_id, 3, "broker.id is used if node.id is not set");
 }
 
 #[test]
@@ -118,18 +118,18 @@ fn the_rest_is_passed_over_and_told() {
     assert_eq!(
         config.warnings,
         [
-            "`default.replication.factor` is 3, but this node is alone: topics get one replica",
-            "`offsets.topic.replication.factor` is 3, but this node is alone: topics get one replica",
-            "server.properties: not supported yet, and passed over: log.dir.failure.timeout.ms",
-            "server.properties: no settings of a broker, and passed over: confluent.support.metrics.enable, num.partitons (did \
-             you mean `num.partitions`?), port (`listeners` took its place)",
+            "`default.replication.factor` is 3, but this is a single node: topics get one replica",
+            "`offsets.topic.replication.factor` is 3, but this is a single node: topics get one replica",
+            "server.properties: not supported yet, ignored: log.dir.failure.timeout.ms",
+            "server.properties: unknown settings, ignored: confluent.support.metrics.enable, num.partitons (did \
+             you mean `num.partitions`?), port (replaced by `listeners`)",
         ]
     );
     assert_eq!((config.log_dirs.len(), config.offsets_topic.replication_factor), (2, 1));
     assert!(config.http.is_some());
     assert!(refused("num.partitions=many").starts_with("server.properties:1:16: Invalid value many"));
     assert!(
-        refused("log.dirs=\"/a\"").starts_with("server.properties:1:10: quotation marks belong to the value")
+        refused("log.dirs=\"/a\"").starts_with("server.properties:1:10: quotation marks are part of the value")
     );
     assert!(refused("log4j.rootLogger=INFO, stdout").contains("is it the right one?"));
     assert_eq!(taken("# nothing\n").node_id, 1);

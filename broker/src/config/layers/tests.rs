@@ -10,7 +10,8 @@ const SASL: &str = "listeners=SAFE://:1\nlistener.security.protocol.map=SAFE:SAS
 const IMAGE: &str = "MILLSTREAM_IN_IMAGE=true";
 const FILE_PROVIDER: &str = "org.apache.kafka.common.config.provider.FileConfigProvider";
 
-/// `file` is a properties file, if it is not empty; the others are `NAME=VALUE`.
+/// Loads a configuration. `file` is a properties file unless it is empty. The other arguments are
+/// `NAME=VALUE` pairs.
 fn load(file: &str, environment: &[&str], set: &[&str]) -> Result<Config, String> {
     let settings = set.iter().map(|it| (*it).to_owned()).collect();
     load_with(file, environment, &CommandLine { settings, ..CommandLine::default() })
@@ -38,12 +39,12 @@ fn load_with(file: &str, environment: &[&str], command_line: &CommandLine) -> Re
     Config::load(&sources).map_err(|error| error.to_string())
 }
 
-/// Everything that a start would print.
+/// Returns everything that startup would print.
 fn output(loaded: Result<Config, String>) -> String {
     loaded.map_or_else(|error| error, |config| [config.warnings, config.notes].concat().join("\n"))
 }
 
-/// The same setting from the file, from both kinds of variables and from the command line.
+/// Loads the same setting from the file, from both kinds of variables and from the command line.
 fn from_each_source(base: &str, name: &str, text: &str) -> [Result<Config, String>; 4] {
     let kafkas = name.replace('_', "__").replace('-', "___").replace('.', "_").to_uppercase();
     [
@@ -222,7 +223,7 @@ fn kafka_variables_configure_the_image() {
         ["5", "/etc/kafka/secrets/broker.p12", "geheim"]
     );
     assert!(load("", &[IMAGE, "KAFKA_ZOOKEEPER_CONNECT=z:1"], &[]).unwrap_err().contains("KRaft"));
-    assert!(output(load("", &[IMAGE, "KAFKA_OTHER=geheim"], &[])).ends_with("passed over: KAFKA_OTHER"));
+    assert!(output(load("", &[IMAGE, "KAFKA_OTHER=geheim"], &[])).ends_with("ignored: KAFKA_OTHER"));
 }
 
 #[test]

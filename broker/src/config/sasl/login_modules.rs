@@ -1,11 +1,11 @@
-//! Where the options of a mechanism's login module come from: `sasl.jaas.config` or the JAAS file.
+//! Finds the JAAS entry for a SASL mechanism, in `sasl.jaas.config` or in the JAAS file.
 
 use super::{JAAS, Mechanism};
 use crate::config::jaas::{JaasEntry, JaasFile};
 use crate::config::java_options::JavaOptions;
 use crate::config::values::Values;
 
-/// The login modules of one listener.
+/// The JAAS configuration of one listener.
 pub(super) struct LoginModules<'a> {
     pub(super) values: &'a Values,
     pub(super) listener: &'a str,
@@ -13,9 +13,9 @@ pub(super) struct LoginModules<'a> {
 }
 
 impl LoginModules<'_> {
-    /// In Kafka's order: the listener's `sasl.jaas.config`, section `LISTENER.KafkaServer`, section
-    /// `KafkaServer`. The general `sasl.jaas.config`, which Kafka's brokers ignore, comes last. A setting may
-    /// name any module.
+    /// Searches in Kafka's order: the listener's `sasl.jaas.config`, section `LISTENER.KafkaServer`, section
+    /// `KafkaServer`. The general `sasl.jaas.config`, which Kafka's brokers ignore, comes last. An entry from
+    /// a setting may be for any module.
     pub(super) fn find(&self, mechanism: Mechanism) -> Result<Option<JaasEntry>, String> {
         let own = self.values.narrowed_to(self.listener);
         let is_own =
@@ -32,7 +32,7 @@ impl LoginModules<'_> {
 
 const SERVER: &str = "KafkaServer";
 
-/// Of a client: `sasl.jaas.config`, or else section `KafkaClient` of the JAAS file.
+/// Returns a client's entry: `sasl.jaas.config`, or else section `KafkaClient` of the JAAS file.
 pub(crate) fn client_entry(
     mechanism: Mechanism,
     setting: Option<&str>,
@@ -44,7 +44,7 @@ pub(crate) fn client_entry(
     }
 }
 
-/// Fails unless there is an entry, and it is for this mechanism.
+/// Fails unless there is an entry for this mechanism's module.
 pub(super) fn required(
     entry: Option<JaasEntry>,
     mechanism: Mechanism,

@@ -1,5 +1,5 @@
-//! Fetched metadata batches that are not in the local log yet. While its disk is full they stay here, so that the
-//! broker still learns of leader changes, and of the deletions that free space.
+//! Fetched metadata batches that are not in the local log yet. They stay in memory while the log's disk is
+//! full, so that the broker still learns of leader changes and of the deletions that free space.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -10,9 +10,9 @@ use reactor::host;
 use storage::Error;
 use storage::log::{AppendError, Log, Offsets, Stamp};
 
-/// Beyond this nothing more is fetched.
+/// Fetching pauses when the backlog reaches this size.
 const BYTES_MAX: usize = 64 << 20;
-/// Appended before a flush shows whether there is space.
+/// How many bytes are appended before a flush shows whether the disk has space.
 const STEP_BYTES: usize = 1 << 20;
 
 #[derive(Default)]
@@ -51,7 +51,7 @@ impl Backlog {
         });
     }
 
-    /// Drops every batch that reaches beyond `offset`. False if there is none.
+    /// Drops every batch that extends beyond `offset`. Returns whether any was dropped.
     pub(super) fn truncate(&mut self, offset: i64) -> bool {
         let kept = self.batches.partition_point(|batch| batch.next_offset <= offset);
         let dropped: usize = self.batches.drain(kept..).map(|batch| batch.bytes.len()).sum();
@@ -65,7 +65,7 @@ impl Backlog {
             let appended = self.append_step(log);
             let end_offset = log.end_offset();
             log.flush().await;
-            // A flush that finds no space takes back what was appended.
+            // On a full disk, the flush rolls back the appended batches.
             let kept = log.durable_offset();
             let written = self.batches.partition_point(|batch| batch.next_offset <= kept);
             self.bytes -= self.batches.drain(..written).map(|batch| batch.bytes.len()).sum::<usize>();

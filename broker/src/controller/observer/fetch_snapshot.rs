@@ -1,4 +1,5 @@
-//! FetchSnapshot: what a node gets that is so far behind that the controllers no longer have the log from there on.
+//! The FetchSnapshot client, used when this node is so far behind that the controllers no longer have the log
+//! at its offset.
 
 use std::rc::Rc;
 
@@ -19,13 +20,13 @@ use crate::controller::snapshot::SnapshotId;
 use crate::peer::Peer;
 
 impl Observer {
-    /// Fetches a snapshot whole, and puts it in the place of the log.
+    /// Downloads a snapshot and replaces the local log with it.
     pub(super) async fn take_snapshot(&self, peer: &mut Peer, id: SnapshotId) -> Result<(), ObserveError> {
-        tracing::info!(end_offset = id.offset, epoch = id.epoch, "a snapshot of the metadata is fetched");
+        tracing::info!(end_offset = id.offset, epoch = id.epoch, "fetching a metadata snapshot from the controller");
         let (path, unfinished) = (id.path(), id.unfinished_path());
         let failed = |error| Error::io(&path, error);
         self.disk.create_dir(METADATA_LOG).await.map_err(failed)?;
-        // Whatever an attempt before this one has left.
+        // Remove the leftovers of an earlier attempt.
         let _ = self.disk.remove(&unfinished).await;
         let file = self.disk.open(&unfinished, Mode::BufferedCreate).await.map_err(failed)?;
         self.fetch_file(peer, id, &file).await?;
@@ -37,9 +38,10 @@ impl Observer {
         history.snapshot(&*self.disk, id).await?;
         self.kraft_version.set(history.quorum.level());
         drop(history);
-        // Order: the snapshot is there before the log that it replaces goes.
+        // Order: the snapshot is durable before the log that it replaces is dropped.
         let restarted = self.log.restart_at(id.offset).await;
-        // Its last step can fail after the log has moved. The next fetch then starts behind the snapshot.
+        // The last step of `restart_at` can fail after the log has moved. The next fetch then starts after
+        // the snapshot.
         if (self.log.start_offset(), self.log.end_offset()) != (id.offset, id.offset) {
             restarted?;
         }
@@ -67,11 +69,11 @@ impl Observer {
             let part = topic.and_then(|topic| topic.partitions.into_iter().next());
             let code = ErrorCode(part.as_ref().map_or(answer.error_code, |part| part.error_code));
             let Some(part) = part.filter(|_| !code.is_err()) else {
-                // The next fetch names another one, if this one is gone.
+                // If this snapshot was deleted, the next fetch response names another one.
                 return Err(ObserveError::Snapshot(format!("the controller responded with {}", code.name())));
             };
             if part.position != position || part.unaligned_records.is_empty() {
-                return Err(ObserveError::Snapshot(format!("nothing comes from byte {position} on")));
+                return Err(ObserveError::Snapshot(format!("the controller returned no data at byte {position}")));
             }
             let bytes = part.unaligned_records.len() as i64;
             let written =

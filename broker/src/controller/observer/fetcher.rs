@@ -1,4 +1,4 @@
-//! The task that fetches the metadata log from the active controller, and reports why it cannot.
+//! The task that fetches the metadata log from the active controller and reports its failures.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use crate::controller::snapshot::SnapshotId;
 use crate::log_limit::FailureStreak;
 use crate::peer::Peer;
 
-/// Kafka's word for a leader that is not known.
+/// Kafka's leader id for an unknown leader.
 const NOBODY: i32 = -1;
 const WAIT_MS: i32 = 500;
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
@@ -31,17 +31,17 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Fetcher {
     observer: Rc<Observer>,
     backlog: Backlog,
-    /// In `quorum-state`.
+    /// The epoch last written to `quorum-state`.
     noted_epoch: Option<i32>,
     fetch_failures: FailureStreak,
     write_failures: FailureStreak,
     failing_since_ns: Option<u64>,
 }
 
-/// What a fetch that did not fail came to.
+/// The outcome of a successful fetch.
 enum Fetched {
     FromLeader,
-    /// Only that there is a newer epoch.
+    /// The response only announced a newer epoch.
     Redirect,
 }
 
@@ -57,7 +57,7 @@ impl Fetcher {
         }
     }
 
-    /// Until the log is closed, or has to be replaced.
+    /// Fetches until the log is closed or has to be replaced.
     pub(super) async fn run(mut self) {
         let observer = self.observer.clone();
         let mut known: Option<Peer> = None;
@@ -90,7 +90,7 @@ impl Fetcher {
         }
     }
 
-    /// Returns the backoff: short during an election, longer as the failure lasts.
+    /// Records a failed fetch and returns the backoff: short during an election, longer as the failure lasts.
     fn note_failure(&mut self, error: &ObserveError) -> Duration {
         let (observer, now_ns) = (&self.observer, host().now_ns());
         if matches!(error, ObserveError::Peer(_) | ObserveError::OtherCluster(_) | ObserveError::Snapshot(_))
@@ -172,7 +172,7 @@ impl Fetcher {
     ) -> Result<(), ObserveError> {
         let (epoch, last_epoch) = (self.observer.active.epoch(), self.end().1);
         if epoch < last_epoch {
-            return Err(ObserveError::Diverged(format!("it has epoch {last_epoch}, they are in {epoch}")));
+            return Err(ObserveError::Diverged(format!("the local log has epoch {last_epoch}, but the controllers are in epoch {epoch}")));
         }
         self.note_epoch().await?;
         if found.snapshot_id.end_offset >= 0 {
@@ -194,7 +194,8 @@ impl Fetcher {
             partition: 0,
             current_leader_epoch: epoch,
             fetch_offset: end_offset,
-            // Kafka: calls a request invalid whose last epoch is above its current one.
+            // Kafka: rejects a request as invalid if its last fetched epoch is above its current leader
+            // epoch.
             last_fetched_epoch: last_epoch.min(epoch),
             partition_max_bytes: 0,
             replica_directory_id: observer.metadata_dir,
@@ -214,7 +215,7 @@ impl Fetcher {
         }
     }
 
-    /// The offset after the last fetched record, and its epoch. It may be one of a snapshot.
+    /// The offset after the last fetched record, and that record's epoch. Both may come from a snapshot.
     fn end(&self) -> (i64, i32) {
         let Observer { log, upkeep, .. } = &*self.observer;
         self.backlog.end().unwrap_or_else(|| {
@@ -222,7 +223,8 @@ impl Fetcher {
         })
     }
 
-    /// Kafka's note of the epoch, for whoever starts on these data next.
+    /// Writes the current epoch to Kafka's `quorum-state` file, for the next process that starts on this
+    /// data.
     async fn note_epoch(&mut self) -> Result<(), Error> {
         let epoch = self.observer.active.epoch();
         if self.noted_epoch != Some(epoch) {
@@ -240,7 +242,7 @@ impl Fetcher {
         let mut decoded = Vec::new();
         let taken = self.decode(found.records.as_deref().unwrap_or_default(), &mut decoded).await;
         let end_offset = self.end().0;
-        // Invariant: pending records are those of whole batches, whatever failed half-way.
+        // Invariant: pending records belong to complete batches, even if decoding failed partway.
         decoded.retain(|(at, _)| *at < end_offset);
         self.observer.take_records(decoded, end_offset, found.high_watermark);
         taken
@@ -260,7 +262,8 @@ impl Fetcher {
             batch.verify_crc().map_err(|error| ObserveError::Batch(error.to_string()))?;
             let (base_offset, end_offset) = (batch.base_offset(), self.end().0);
             if base_offset != end_offset {
-                let why = format!("it ends at offset {end_offset}, their next batch begins at {base_offset}");
+                let why = format!("the local log ends at offset {end_offset}, but the controllers' next batch starts \
+                     at {base_offset}");
                 return Err(ObserveError::Diverged(why));
             }
             history.batch(&batch, None).await?;
@@ -272,15 +275,17 @@ impl Fetcher {
         Ok(())
     }
 
-    /// The leader's history parts from this one: what it does not have was never committed.
+    /// Truncates the local log where it diverges from the leader's. Records that the leader lacks were never
+    /// committed.
     async fn truncate(&mut self, epoch: i32, end_offset: i64) -> Result<(), ObserveError> {
         let observer = self.observer.clone();
         let (high_watermark, is_in_use) = {
             let state = observer.state.borrow();
             (state.high_watermark, state.is_in_use)
         };
-        let diverged = || ObserveError::Diverged(format!("their epoch {epoch} ends at offset {end_offset}"));
-        // A log from an earlier run may differ from theirs anywhere, if the controllers were restored since.
+        let diverged = || ObserveError::Diverged(format!("the controllers' epoch {epoch} ends at offset {end_offset}"));
+        // A log from an earlier run may diverge anywhere if the controllers were restored from a backup
+        // since.
         if !is_in_use {
             return Err(diverged());
         }
@@ -298,22 +303,23 @@ impl Fetcher {
             if offset < high_watermark {
                 return Err(diverged());
             }
-            tracing::info!(offset, "the metadata log is cut to what the controllers have");
+            tracing::info!(offset, "truncating the local metadata log to match the controllers");
             truncated = observer.log.truncate(offset).await;
         }
-        // Also after a failure, which can come when the records are gone already.
+        // Drop pending records even after an error, because truncation can fail after removing them from the
+        // log.
         let end_offset = self.end().0;
         observer.state.borrow_mut().pending.retain(|(at, _)| *at < end_offset);
         Ok(truncated?)
     }
 }
 
-/// Where the active controller listens, if a response from `asked` tells.
+/// Returns the active controller's address, if the response from `responder` reveals it.
 fn leader_address(found: &PartitionData, nodes: &[NodeEndpoint], asked: &Address) -> Option<Address> {
     let node = nodes.iter().find(|it| it.node_id == found.current_leader.leader_id);
     let named =
         node.and_then(|it| Some(Address { host: it.host.clone(), port: u16::try_from(it.port).ok()? }));
-    // Kafka: controllers before 3.9 name no endpoints. Only the leader responds without an error.
+    // Kafka: controllers before 3.9 send no endpoints, but only the leader responds without an error.
     named.or_else(|| (found.error_code == 0).then(|| asked.clone()))
 }
 

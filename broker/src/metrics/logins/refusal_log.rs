@@ -1,5 +1,5 @@
-//! Which refused logins are logged: each client address with each cause once per interval, so that one
-//! misconfigured client neither floods the log nor hides another.
+//! Rate limit for logging failed authentications: one line per client address and cause per interval, so that
+//! one misconfigured client neither floods the log nor hides another.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -10,14 +10,14 @@ use crate::log_limit::LogLimit;
 #[derive(Debug, Default)]
 pub(super) struct RefusalLog {
     limits: RefCell<BTreeMap<(IpAddr, String), LogLimit>>,
-    /// Shared by all that do not fit into the table.
+    /// The limit shared by all entries that do not fit into the table.
     overflow: LogLimit,
-    /// From when a full table is emptied.
+    /// The time from which a full table may be cleared.
     stale_ns: Cell<u64>,
 }
 
 impl RefusalLog {
-    /// If this refusal is to be logged, the number of like ones that were not.
+    /// Returns `Some` if this failure should be logged, with the number of similar failures suppressed.
     pub(super) fn admit(&self, client: IpAddr, cause: &str, now_ns: u64) -> Option<u64> {
         let mut limits = self.limits.borrow_mut();
         if limits.len() == ENTRIES_MAX && now_ns >= self.stale_ns.get() {

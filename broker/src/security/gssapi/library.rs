@@ -1,11 +1,12 @@
-//! The system's Kerberos library (MIT's `libgssapi_krb5`), as far as a server needs it. It is loaded when it is used, so that nobody else
-//! has to have it. All of this may block: it reads files.
-#![allow(unsafe_code, reason = "a library of C; each call has its proof beside it")]
+//! Bindings to the server-side parts of MIT Kerberos (`libgssapi_krb5`). The library is loaded on first use,
+//! so that only GSSAPI users need to install it. Any call may block on file I/O.
+#![allow(unsafe_code, reason = "calls a C library; each call has a SAFETY comment")]
 
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::ptr::{null, null_mut};
 
-/// Declared in `gssapi.h`: all of them return a status, and put the reason behind it into the first argument.
+/// Function types from `gssapi.h`. Each returns a major status and stores the minor status in its first
+/// argument.
 type AcquireFrom = unsafe extern "C" fn(
     *mut u32,
     *mut c_void,
@@ -40,7 +41,7 @@ type Explain = unsafe extern "C" fn(*mut u32, u32, c_int, *const c_void, *mut u3
 type ReleaseBuffer = unsafe extern "C" fn(*mut u32, *mut Buffer) -> u32;
 type Release = unsafe extern "C" fn(*mut u32, *mut *mut c_void) -> u32;
 type Delete = unsafe extern "C" fn(*mut u32, *mut *mut c_void, *mut Buffer) -> u32;
-/// Declared in `krb5.h`. The first two return zero for success.
+/// Function types from `krb5.h`. The first two return zero on success.
 type InitKerberos = unsafe extern "C" fn(*mut *mut c_void) -> i32;
 type GetRealm = unsafe extern "C" fn(*mut c_void, *mut *mut c_char) -> i32;
 type FreeRealm = unsafe extern "C" fn(*mut c_void, *mut c_char);
@@ -91,39 +92,40 @@ struct Library {
 
 const FILE: &CStr = c"libgssapi_krb5.so.2";
 const ACCEPTS: c_int = 2;
-/// A status whose upper half is not zero is an error; below it may say that more has to come.
+/// A major status with any of the upper 16 bits set is an error. The lower bits include
+/// `GSS_S_CONTINUE_NEEDED`.
 const ERROR: u32 = 0xffff_0000;
 const GOES_ON: u32 = 1;
-/// Of a status: what the mechanism itself says.
+/// `GSS_C_MECH_CODE`: the status to display is mechanism-specific.
 const OF_MECHANISM: c_int = 2;
-/// 1.2.840.113554.1.2.2.1: a name as Kerberos writes it.
+/// OID 1.2.840.113554.1.2.2.1, the Kerberos principal name type.
 const KERBEROS_NAME: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x02, 0x01];
 
-/// The library takes the path of its configuration only from the environment.
+/// Sets the path of krb5.conf, which the library reads only from the environment.
 pub(super) fn select_configuration(path: &str) {
     // SAFETY: this runs first in `main`, so no other thread can read the environment.
     unsafe { std::env::set_var("KRB5_CONFIG", path) };
 }
 
 impl Library {
-    #[allow(clippy::missing_transmute_annotations, reason = "the fields have the types, and they stand once")]
+    #[allow(clippy::missing_transmute_annotations, reason = "the struct's fields already declare the types")]
     fn load() -> Result<Self, String> {
-        // SAFETY: a name that ends with zero. The library's own start is what any program that links it goes through.
-        // It stays loaded: a second load only counts.
+        // SAFETY: the name is NUL-terminated. The library's initializers are the same that run in any program
+        // linked against it. It is never unloaded; loading it again only increments a reference count.
         let handle = unsafe { libc::dlopen(FILE.as_ptr(), libc::RTLD_NOW | libc::RTLD_LOCAL) };
         if handle.is_null() {
             let package = "install it (Debian: libgssapi-krb5-2)";
-            return Err(format!("there is no {} here: {package}", FILE.to_string_lossy()));
+            return Err(format!("failed to load {}: {package}", FILE.to_string_lossy()));
         }
         let find = |name: &CStr| {
-            // SAFETY: the handle is open, and the name ends with zero.
+            // SAFETY: the handle is open, and the name is NUL-terminated.
             let found = unsafe { libc::dlsym(handle, name.as_ptr()) };
             if found.is_null() { Err(format!("{} is too old", FILE.to_string_lossy())) } else { Ok(found) }
         };
-        /// A function by its name.
+        /// Looks up a function by name.
         macro_rules! function {
             ($name:expr) => {
-                // SAFETY: the field has the type with which its header declares the function of that name.
+                // SAFETY: the field's type matches the header's declaration of the function with this name.
                 unsafe { std::mem::transmute::<*mut c_void, _>(find($name)?) }
             };
         }
@@ -139,7 +141,7 @@ impl Library {
             release_name: function!(c"gss_release_name"),
             release_credential: function!(c"gss_release_cred"),
             delete: function!(c"gss_delete_sec_context"),
-            // From libkrb5, which it depends on.
+            // These come from libkrb5, a dependency of the library.
             init_kerberos: function!(c"krb5_init_context"),
             get_realm: function!(c"krb5_get_default_realm"),
             free_realm: function!(c"krb5_free_default_realm"),
@@ -147,15 +149,16 @@ impl Library {
         })
     }
 
-    /// The bytes of a buffer that the library has filled, which is given back.
+    /// Copies the bytes of a buffer that the library has filled, and releases the buffer.
     fn take(&self, mut buffer: Buffer) -> Vec<u8> {
         let bytes = if buffer.value.is_null() {
             Vec::new()
         } else {
-            // SAFETY: the library has put so many bytes there, and they are its own until they are released below.
+            // SAFETY: the library stored `length` bytes there, which stay valid until they are released
+            // below.
             unsafe { std::slice::from_raw_parts(buffer.value.cast::<u8>(), buffer.length) }.to_vec()
         };
-        // SAFETY: filled by the library, or empty; not used after this.
+        // SAFETY: the buffer was filled by the library or is empty, and is not used afterwards.
         unsafe { (self.release_buffer)(&mut 0, &mut buffer) };
         bytes
     }
@@ -165,7 +168,7 @@ impl Library {
             return Ok(());
         }
         let mut text = Buffer::empty();
-        // SAFETY: all pointers are to values that live through the call; no mechanism means the default one.
+        // SAFETY: all pointers are valid for the call; a null mechanism selects the default.
         unsafe { (self.explain)(&mut 0, reason, OF_MECHANISM, null(), &mut 0, &mut text) };
         Err(String::from_utf8_lossy(&self.take(text)).into_owned())
     }
@@ -176,20 +179,20 @@ impl Buffer {
         Self { length: 0, value: null_mut() }
     }
 
-    /// For a call that only reads: the bytes have to outlive it.
+    /// Borrows `bytes` as an input buffer. They must outlive the call that reads it.
     fn over(bytes: &[u8]) -> Self {
         Self { length: bytes.len(), value: bytes.as_ptr().cast_mut().cast() }
     }
 }
 
-/// This server's own key.
+/// The server's Kerberos credential.
 struct Credential {
     library: Library,
     handle: *mut c_void,
 }
 
 impl Credential {
-    /// `principal`: of the keys in the file, that of this name; any, if none is said.
+    /// Acquires the key of `principal` from the keytab, or any key if `principal` is `None`.
     fn read(library: Library, keytab: &str, principal: Option<&str>) -> Result<Self, String> {
         let keytab = CString::new(keytab).map_err(|error| error.to_string())?;
         let mut name = null_mut();
@@ -197,15 +200,15 @@ impl Credential {
         if let Some(principal) = principal {
             let kind = Oid { length: KERBEROS_NAME.len() as u32, elements: KERBEROS_NAME.as_ptr().cast() };
             let text = Buffer::over(principal.as_bytes());
-            // SAFETY: text and kind are only read, and live through the call.
+            // SAFETY: `text` and `kind` are only read, and outlive the call.
             let status = unsafe { (library.import)(&mut reason, &text, &kind, &mut name) };
             library.check(status, reason)?;
         }
         let element = StoreElement { key: c"keytab".as_ptr(), value: keytab.as_ptr() };
         let store = Store { count: 1, elements: &element };
         let mut handle = null_mut();
-        // SAFETY: name is one of the library's or none; the store and its texts, which end with zero, live through the call;
-        // what is not wanted may be left out.
+        // SAFETY: `name` was imported by the library or is null. The store and its NUL-terminated strings
+        // outlive the call. Optional outputs may be null.
         let status = unsafe {
             let (any, nothing) = (null(), null_mut());
             (library.acquire_from)(
@@ -222,7 +225,7 @@ impl Credential {
         };
         let acquired = library.check(status, reason);
         if !name.is_null() {
-            // SAFETY: imported above, and not used after this.
+            // SAFETY: the name was imported above, and is not used afterwards.
             unsafe { (library.release_name)(&mut 0, &mut name) };
         }
         acquired.map(|()| Self { library, handle })
@@ -231,26 +234,26 @@ impl Credential {
 
 impl Drop for Credential {
     fn drop(&mut self) {
-        // SAFETY: acquired by `read`, and nobody else has it.
+        // SAFETY: the handle was acquired by `read`, and is owned only by this value.
         unsafe { (self.library.release_credential)(&mut 0, &mut self.handle) };
     }
 }
 
-/// One client's login as the library keeps it.
+/// The GSSAPI security context of one client.
 pub(super) struct Context {
     library: Library,
     handle: *mut c_void,
     credential: Credential,
 }
 
-// SAFETY: the library has no state of a thread's own that a context needs (it says so of itself: contexts may go from thread to
-// thread, and be used by one at a time). One at a time it is, for all methods take `&mut self`, and nothing is shared.
+// SAFETY: the library documents that a context needs no thread-local state and may move between threads if
+// only one uses it at a time. That holds, because all methods take `&mut self` and nothing is shared.
 unsafe impl Send for Context {}
 
-/// What comes of a client's token.
+/// The result of accepting a client's token.
 pub(super) struct Accepted {
     pub(super) answer: Vec<u8>,
-    /// Once it is known: the client's name as Kerberos writes it.
+    /// The client's Kerberos principal name, once the context is established.
     pub(super) client: Option<String>,
 }
 
@@ -263,8 +266,8 @@ impl Context {
     pub(super) fn accept(&mut self, token: &[u8]) -> Result<Accepted, String> {
         let (mut reason, mut client, mut answer) = (0, null_mut(), Buffer::empty());
         let token = Buffer::over(token);
-        // SAFETY: the handle is none at first, and then what the library has put there; the token is only read, and lives
-        // through the call, as does all that is written to; what is not wanted may be left out.
+        // SAFETY: the handle is null at first, and afterwards what the library stored there. The token is
+        // only read. It and all outputs outlive the call, and optional outputs may be null.
         let status = unsafe {
             let (unbound, unwanted) = (null(), null_mut());
             (self.library.accept)(
@@ -288,17 +291,17 @@ impl Context {
             Ok(Accepted { answer, client })
         });
         if !client.is_null() {
-            // SAFETY: the library gave it to us, and it is not used after this.
+            // SAFETY: the library allocated the name for us, and it is not used afterwards.
             unsafe { (self.library.release_name)(&mut 0, &mut client) };
         }
         accepted
     }
 
-    /// `default_realm` of krb5.conf, if it has one.
+    /// The `default_realm` of krb5.conf, if set.
     pub(super) fn default_realm(&self) -> Option<String> {
         let (mut kerberos, mut realm) = (null_mut(), null_mut());
         // SAFETY: each pointer is used only after the call that fills it has succeeded, and is freed once,
-        // after its last use. The realm ends with zero.
+        // after its last use. The realm is NUL-terminated.
         unsafe {
             if (self.library.init_kerberos)(&mut kerberos) != 0 {
                 return None;
@@ -315,17 +318,18 @@ impl Context {
 
     fn name(&self, name: *mut c_void) -> Result<String, String> {
         let (mut reason, mut text) = (0, Buffer::empty());
-        // SAFETY: the name is the library's own and not released yet; the text is written to, and lives through the call.
+        // SAFETY: the name came from the library and is not released yet; the output buffer outlives the
+        // call.
         let status = unsafe { (self.library.display)(&mut reason, name, &mut text, null_mut()) };
         let text = self.library.take(text);
         self.library.check(status, reason)?;
         String::from_utf8(text).map_err(|error| error.to_string())
     }
 
-    /// Signs a message. Only once the client is known.
+    /// Signs a message. The context must be established.
     pub(super) fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, String> {
         let (mut reason, mut wrapped, message) = (0, Buffer::empty(), Buffer::over(message));
-        // SAFETY: the context is established; the message is only read, and lives through the call.
+        // SAFETY: the context is established; the message is only read, and outlives the call.
         let status = unsafe {
             (self.library.wrap)(&mut reason, self.handle, 0, 0, &message, null_mut(), &mut wrapped)
         };
@@ -333,7 +337,7 @@ impl Context {
         self.library.check(status, reason).map(|()| wrapped)
     }
 
-    /// What the client has signed. Only once it is known.
+    /// Verifies and unwraps a message from the client. The context must be established.
     pub(super) fn unwrap(&mut self, message: &[u8]) -> Result<Vec<u8>, String> {
         let (mut reason, mut plain, message) = (0, Buffer::empty(), Buffer::over(message));
         // SAFETY: as in `wrap`.
@@ -348,7 +352,7 @@ impl Context {
 impl Drop for Context {
     fn drop(&mut self) {
         if !self.handle.is_null() {
-            // SAFETY: made by `accept`, and nobody else has it.
+            // SAFETY: the handle was created by `accept`, and is owned only by this value.
             unsafe { (self.library.delete)(&mut 0, &mut self.handle, null_mut()) };
         }
     }

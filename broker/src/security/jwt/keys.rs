@@ -12,7 +12,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use super::Unfit;
 use super::object::{Object, WrongType};
 
-/// The keys with which an identity provider signs.
+/// An identity provider's JSON Web Key Set.
 #[derive(Clone, Debug, Default, serde::Deserialize)]
 #[serde(from = "Document")]
 pub(crate) struct Jwks(Vec<Jwk>);
@@ -25,11 +25,11 @@ struct Document {
 #[derive(Clone, Debug)]
 struct Jwk {
     selector: Selector,
-    /// An unusable key is kept with the reason, for the log line about a token that names it.
+    /// An unusable key is kept with the reason, which is logged if a token names it.
     key: Result<Key, &'static str>,
 }
 
-/// What identifies a key, in the key itself and in a token's header.
+/// The fields that identify a key, both in the key itself and in a token's header.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Selector {
     id: Option<String>,
@@ -38,7 +38,7 @@ pub(super) struct Selector {
 
 #[derive(Clone, Debug)]
 struct Key {
-    /// The only one that it may be used with, if it names one.
+    /// The only algorithm allowed with this key, if it specifies one.
     algorithm: Option<String>,
     public: Public,
 }
@@ -59,14 +59,14 @@ struct Curve {
 
 impl Jwks {
     pub(crate) fn parse(text: &[u8]) -> Result<Self, String> {
-        // Not the parser's message: it may quote the document, which could be a secret that was named by
+        // Omit the parser's message: it may quote the document, which could be a secret file configured by
         // mistake.
         serde_json::from_slice(text).map_err(|error| {
             format!("not a JSON Web Key Set (line {}, column {})", error.line(), error.column())
         })
     }
 
-    /// Fails if no token can be valid.
+    /// Fails if the set has no usable key.
     pub(crate) fn check_usable(&self) -> Result<(), String> {
         if self.0.iter().any(|jwk| jwk.key.is_ok()) {
             return Ok(());
@@ -92,7 +92,7 @@ impl Jwks {
             let key = jwk.key.as_ref().map_err(|cause| Unfit::UnusableKey(cause));
             match key.and_then(|key| key.verify(algorithm, signed, signature)) {
                 Ok(()) => return Ok(()),
-                // A key that was tried says more than one that was not.
+                // A signature mismatch is more informative than the error of a key that was not tried.
                 Err(cause) if refusal != Unfit::Signature => refusal = cause,
                 Err(_) => {}
             }
@@ -117,7 +117,7 @@ impl Selector {
         Ok(Self { id: text("kid")?, thumbprints: [text("x5t")?, text("x5t#S256")?] })
     }
 
-    /// Kafka: a key must have the id that a token names, but it need not have a thumbprint.
+    /// Kafka: a key must have the id that the token names, but it need not have a thumbprint.
     fn selects(&self, key: &Self) -> bool {
         let mut thumbprints = self.thumbprints.iter().zip(&key.thumbprints);
         (self.id.is_none() || self.id == key.id)
@@ -193,12 +193,13 @@ impl Public {
     }
 }
 
-/// Without leading zeros: providers written in Java add one as a sign, and omit those of a small coordinate.
+/// Decodes an integer without leading zeros. Providers written in Java add one as a sign byte, and omit those
+/// of a small coordinate.
 fn number(object: &Object, name: &'static str) -> Result<Vec<u8>, &'static str> {
     Ok(bytes(object, name)?.into_iter().skip_while(|byte| *byte == 0).collect())
 }
 
-/// Kafka: padding and the standard alphabet are accepted too.
+/// Decodes base64url. Kafka: padding and the standard alphabet are accepted too.
 fn bytes(object: &Object, name: &'static str) -> Result<Vec<u8>, &'static str> {
     let text = object.text(name).map_err(|_| WRONG_TYPE)?.ok_or("one of its numbers is missing")?;
     let text = text.replace(['=', '\r', '\n'], "").replace('+', "-").replace('/', "_");
@@ -206,9 +207,9 @@ fn bytes(object: &Object, name: &'static str) -> Result<Vec<u8>, &'static str> {
 }
 
 const WRONG_TYPE: &str = "one of its members has the wrong type";
-/// More keys than this are no identity provider's.
+/// Most keys read from a set; no real identity provider has more.
 const KEYS_MAX: usize = 1000;
-/// How a point of a curve begins whose two parts follow.
+/// The prefix of an uncompressed curve point, which both coordinates follow.
 const UNCOMPRESSED: u8 = 4;
 const EDWARDS: &str = "Ed25519";
 

@@ -1,12 +1,12 @@
-//! A JSON object of JOSE: a header, a set of claims, or a key. A member of the wrong type is an error and
-//! never counts as absent, because absence often means that nothing is restricted.
+//! A JOSE JSON object: a header, a claim set or a key. A member of the wrong type is an error and never
+//! counts as absent, because absence often means that nothing is restricted.
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
 use serde_json::{Map, Value};
 
 pub(super) struct Object(Map<String, Value>);
 
-/// The name of the member.
+/// The name of a member that has the wrong type.
 pub(super) struct WrongType(pub(super) &'static str);
 
 impl Object {
@@ -23,14 +23,14 @@ impl Object {
         self.get(name).map(|value| value.as_array().ok_or(WrongType(name))).transpose()
     }
 
-    /// A number of seconds since 1970.
+    /// Reads a time in seconds since 1970 as milliseconds.
     pub(super) fn time_ms(&self, name: &'static str) -> Result<Option<i64>, WrongType> {
         let ms = |value: &Value| (value.as_f64()? as i64).checked_mul(1000);
         self.get(name).map(|value| ms(value).ok_or(WrongType(name))).transpose()
     }
 }
 
-/// Kafka: a name that occurs twice is an error. Parsers disagree about which of the two counts.
+/// Kafka: a duplicate member is an error, because parsers disagree about which one wins.
 impl<'de> Deserialize<'de> for Object {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_map(Self(Map::new()))

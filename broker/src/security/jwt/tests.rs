@@ -1,4 +1,5 @@
-//! Tokens that OpenSSL has signed. All are valid from second 1000 to 2000, but for what their names say.
+//! The fixture tokens were signed with OpenSSL. Each is valid from second 1000 to 2000, except for the defect
+//! in its name.
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{
@@ -53,7 +54,7 @@ fn clocks_may_be_off_a_little_and_nobody_can_change_a_token() {
         let mut bytes = good.as_bytes().to_vec();
         bytes[at] = if bytes[at] == b'A' { b'B' } else { b'A' };
         let changed = String::from_utf8(bytes).unwrap();
-        // Some bits of the last character stand for nothing.
+        // This includes the last character, which has some unused bits.
         assert!(judged(&changed, 1500).is_err(), "{at}");
     }
     for bad in ["", ".", "..", "a.b.c", "....", "e30.e30."] {
@@ -75,7 +76,7 @@ fn other_keys_are_passed_over() {
     }
 }
 
-/// A new public key as a JWK, and its signature of `signed`.
+/// Generates a key pair. Returns the public key as a JWK, and the signature of `signed`.
 fn sign(algorithm: &str, signed: &str) -> (Value, Vec<u8>) {
     let encode = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
     let (curve, signing) = match algorithm {
@@ -95,7 +96,7 @@ fn sign(algorithm: &str, signed: &str) -> (Value, Vec<u8>) {
     (key, pair.sign(&SystemRandom::new(), signed.as_bytes()).unwrap().as_ref().to_vec())
 }
 
-/// `base` with the members of `changes`, whose text is kept: it may name a member twice.
+/// Merges `changes` into `base` as text, so that it can contain duplicate members.
 fn changed(mut base: Value, changes: &str) -> String {
     base.as_object_mut().unwrap().retain(|name, _| !changes.contains(&format!("\"{name}\":")));
     let texts = [base.to_string(), changes.to_owned()];

@@ -1,4 +1,4 @@
-//! The client's side of SCRAM.
+//! The client side of SCRAM.
 
 use std::num::NonZeroU32;
 
@@ -10,7 +10,7 @@ use super::credential::{Hash, ITERATIONS_MIN, salted_password};
 use super::message::{BY_TOKEN, escaped};
 use crate::transport::settings::Secret;
 
-/// More would keep a client busy for minutes.
+/// More iterations would keep the client busy for minutes.
 const ITERATIONS_MAX: u32 = 1 << 20;
 
 #[derive(Debug)]
@@ -18,9 +18,9 @@ pub(crate) struct Client {
     hash: Hash,
     password: Secret,
     nonce: String,
-    /// The first message without its header.
+    /// The RFC's `client-first-message-bare`: the first message without its GS2 header.
     bare: String,
-    /// What the server has to sign in the end.
+    /// The signature expected in the server's final message.
     expected: Option<Signature>,
 }
 
@@ -33,7 +33,7 @@ impl std::fmt::Debug for Signature {
 }
 
 impl Client {
-    /// `nonce`: printable, and nobody can guess it.
+    /// `nonce` must be printable and unpredictable.
     pub(crate) fn new(hash: Hash, user: &str, password: Secret, by_token: bool, nonce: String) -> Self {
         let extension = if by_token { format!(",{BY_TOKEN}") } else { String::new() };
         let bare = format!("n={},r={nonce}{extension}", escaped(user));
@@ -44,7 +44,7 @@ impl Client {
         format!("n,,{}", self.bare).into_bytes()
     }
 
-    /// What to say next; nothing once the server has shown that it knows the password, too.
+    /// Returns the next message, or `None` once the server's signature has been verified.
     pub(crate) fn step(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, &'static str> {
         let text = std::str::from_utf8(challenge).map_err(|_| MALFORMED)?;
         match self.expected.take() {
@@ -52,7 +52,7 @@ impl Client {
             Some(Signature(expected)) => {
                 let signature = text.strip_prefix("v=").and_then(|it| STANDARD.decode(it).ok());
                 let is_known = signature.is_some_and(|it| bool::from(it.ct_eq(&expected)));
-                if is_known { Ok(None) } else { Err("the server does not know the password itself") }
+                if is_known { Ok(None) } else { Err("the server's SCRAM signature is invalid") }
             }
         }
     }
@@ -62,12 +62,12 @@ impl Client {
         let mut part = |prefix| parts.next().and_then(|it| it.strip_prefix(prefix)).ok_or(MALFORMED);
         let (nonce, salt, iterations) = (part("r=")?, part("s=")?, part("i=")?);
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
-            return Err("the server answers somebody else");
+            return Err("the server's SCRAM nonce does not extend the client's");
         }
         let salt = STANDARD.decode(salt).map_err(|_| MALFORMED)?;
         let iterations = iterations.parse::<NonZeroU32>().map_err(|_| MALFORMED)?;
         if !(ITERATIONS_MIN..=ITERATIONS_MAX).contains(&iterations.get()) {
-            return Err("the server asks for fewer iterations than are safe, or more than are sane");
+            return Err("the server's SCRAM iteration count is too low to be safe or unreasonably high");
         }
         let password = self.password.0.as_deref().unwrap_or_default();
         let salted = salted_password(self.hash, password, &salt, iterations);
@@ -85,4 +85,4 @@ impl Client {
     }
 }
 
-const MALFORMED: &str = "the server's answer is not SCRAM";
+const MALFORMED: &str = "the server's response is not a valid SCRAM message";

@@ -1,4 +1,4 @@
-//! What is kept of a password: with it a server can tell who knows the password, and cannot say it itself.
+//! Stored SCRAM credentials. They let a server verify a client's proof, but do not reveal the password.
 
 use std::num::NonZeroU32;
 
@@ -9,7 +9,7 @@ use subtle::ConstantTimeEq;
 
 pub(crate) const ITERATIONS_MIN: u32 = 4096;
 
-/// The function that a mechanism is named after.
+/// The hash function of a SCRAM mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Hash {
     Sha256,
@@ -17,7 +17,7 @@ pub(crate) enum Hash {
 }
 
 impl Hash {
-    /// By the name of the mechanism.
+    /// Looks up the hash function by mechanism name.
     pub(crate) fn from_name(name: &str) -> Option<Self> {
         match name {
             "SCRAM-SHA-256" => Some(Self::Sha256),
@@ -26,7 +26,7 @@ impl Hash {
         }
     }
 
-    /// As Kafka numbers them in requests and records.
+    /// The mechanism's code in Kafka's requests and records.
     pub(crate) fn code(self) -> i8 {
         match self {
             Self::Sha256 => 1,
@@ -58,7 +58,7 @@ impl Hash {
     }
 }
 
-/// `SaltedPassword`. It takes a millisecond or more, and is meant to.
+/// The RFC's `SaltedPassword`. Deliberately slow: a millisecond or more.
 pub(crate) fn salted_password(hash: Hash, password: &str, salt: &[u8], iterations: NonZeroU32) -> Vec<u8> {
     let algorithm = match hash {
         Hash::Sha256 => pbkdf2::PBKDF2_HMAC_SHA256,
@@ -84,7 +84,7 @@ impl std::fmt::Debug for Credential {
 }
 
 impl Credential {
-    /// Of a password that is known here.
+    /// Derives a credential from a password.
     pub(crate) fn of(hash: Hash, password: &str, salt: Bytes, iterations: NonZeroU32) -> Self {
         let salted = salted_password(hash, password, &salt, iterations);
         let stored_key = hash.digest(hash.keyed(&salted, b"Client Key").as_ref());
@@ -96,14 +96,14 @@ impl Credential {
         }
     }
 
-    /// Whether a password is the one. It takes as long as [`Credential::of`].
+    /// Whether `password` matches. Takes as long as [`Credential::from_password`].
     pub(crate) fn is_of(&self, hash: Hash, password: &str) -> bool {
         let iterations = NonZeroU32::new(self.iterations).unwrap_or(NonZeroU32::MIN);
         let said = Self::of(hash, password, self.salt.clone(), iterations);
         bool::from(said.stored_key.ct_eq(&self.stored_key))
     }
 
-    /// That of a user, as the cluster keeps it.
+    /// Looks up a user's credential in the cluster metadata.
     pub(crate) fn find(security: &Security, hash: Hash, user: &str) -> Option<Self> {
         let kept = security.scram.get(&(user.to_owned(), hash.code()))?;
         Some(Self {
@@ -114,8 +114,9 @@ impl Credential {
         })
     }
 
-    /// For who does not exist, the same every time and on every broker: nobody else can tell it from that of a user. What
-    /// others cannot know is taken from the first user's. No password fits it.
+    /// A credential for an unknown user, which no password matches. It is the same every time and on every
+    /// broker, so clients cannot distinguish it from a real one. It is derived from the secret server key of
+    /// the first real user.
     pub(crate) fn imagined(security: &Security, hash: Hash, user: &str) -> Self {
         let first = security.scram.values().find(|it| it.mechanism == hash.code());
         let secret = first.map_or(&[][..], |it| &it.server_key);
@@ -135,7 +136,8 @@ impl Credential {
     }
 }
 
-/// Kafka: 130 random bits as a number to the base of 36. Anybody is told a user's salt, so all have to look alike.
+/// Kafka: a salt is 130 random bits written in base 36. Any client can learn a user's salt, so all salts must
+/// look alike.
 pub(crate) fn salt(mut random: [u8; 17]) -> Bytes {
     const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
     random[0] &= 0b11;

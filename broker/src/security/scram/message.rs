@@ -1,43 +1,43 @@
-//! SCRAM's four messages as text: attributes of one letter, in an order that the RFC fixes.
+//! Parses SCRAM messages: one-letter attributes in the order that the RFC prescribes.
 
-/// The first one of a client.
+/// The RFC's `client-first-message`.
 #[derive(Debug, PartialEq)]
 pub(super) struct ClientFirst<'a> {
-    /// In whose name the client wants to act; nobody said: empty.
+    /// The authorization id; empty if none was sent.
     pub(super) authorize: String,
     pub(super) user: String,
     pub(super) nonce: &'a str,
-    /// It logs in with a delegation token; the user is the token's id.
+    /// Whether the client authenticates with a delegation token. `user` is then the token id.
     pub(super) by_token: bool,
-    /// What the proof covers: all behind the two commas of the header.
+    /// The message after the GS2 header's two commas, which the proof covers.
     pub(super) bare: &'a str,
     pub(super) header: &'a str,
 }
 
-/// The last one of a client.
+/// The RFC's `client-final-message`.
 #[derive(Debug, PartialEq)]
 pub(super) struct ClientFinal<'a> {
-    /// The first one's header again, in Base64.
+    /// The channel binding: the first message's GS2 header in Base64.
     pub(super) channel: &'a str,
     pub(super) nonce: &'a str,
     pub(super) proof: &'a str,
-    /// All before the proof, which covers it.
+    /// The message up to the proof, which the proof covers.
     pub(super) without_proof: &'a str,
 }
 
-/// Kafka: whoever logs in with a delegation token says so by this.
+/// Kafka: the extension that marks authentication with a delegation token.
 pub(super) const BY_TOKEN: &str = "tokenauth=true";
 
 impl<'a> ClientFirst<'a> {
     pub(super) fn parse(text: &'a str) -> Option<Self> {
-        // Others than `n` bind the login to a TLS channel, which Kafka does not do.
+        // Flags other than `n` concern TLS channel binding, which Kafka does not support.
         let (authorize, bare) = text.strip_prefix("n,")?.split_once(',')?;
         let authorize = match authorize {
             "" => String::new(),
             some => name(some.strip_prefix("a=")?)?,
         };
         let header = &text[..text.len() - bare.len()];
-        // Kafka: it takes the extension that the RFC wants refused.
+        // Kafka: accepts the reserved `m` attribute, although the RFC requires rejecting it.
         let mut parts = bare.split(',').peekable();
         parts.next_if(|part| part.starts_with("m="));
         let user = name(parts.next()?.strip_prefix("n=")?)?;
@@ -61,7 +61,7 @@ impl<'a> ClientFinal<'a> {
     }
 }
 
-/// A name as it stands in a message: two characters are written as numbers.
+/// Escapes `=` and `,` in a user name.
 pub(super) fn escaped(name: &str) -> String {
     name.replace('=', "=3D").replace(',', "=2C")
 }

@@ -1,4 +1,4 @@
-//! The server's side of SCRAM.
+//! The server side of SCRAM.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -9,7 +9,8 @@ use super::message::{ClientFinal, ClientFirst};
 use crate::security::exchange::{Known, Refused, Shown, Step};
 use crate::security::plain::OTHER_AUTHORIZATION;
 
-/// The first message is kept three times over until the second comes, for somebody who has shown nothing yet.
+/// Limits memory: three copies of an unauthenticated client's first message are kept until its second
+/// arrives.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
 #[derive(Clone, Debug)]
@@ -18,16 +19,16 @@ pub(crate) struct Server {
     asked: Option<Asked>,
 }
 
-/// The client has said who it is, and was asked to prove it.
+/// The state after the server has sent its challenge.
 #[derive(Clone, Debug)]
 struct Asked {
-    /// None: there is no such user, which it hears last.
+    /// `None` if the user does not exist; the exchange then fails only at the last step.
     shown: Option<Shown>,
     credential: Credential,
-    /// Both sides' together.
+    /// The client's and the server's nonce, concatenated.
     nonce: String,
     header: String,
-    /// Both first messages: the beginning of what is signed.
+    /// Both first messages, which form the start of the signed `AuthMessage`.
     said: String,
 }
 
@@ -57,7 +58,8 @@ impl Server {
             let found = Credential::find(known.security, self.hash, &first.user);
             found.map(|credential| (Shown::user(&first.user), credential))
         };
-        // Kafka refuses those at once; here who is unknown is asked as everybody is.
+        // Kafka rejects unknown users immediately. Here they get a challenge like everyone else, so that user
+        // names cannot be probed.
         let found = found.filter(|(_, credential)| credential.iterations >= ITERATIONS_MIN);
         let (shown, credential) = match found {
             Some((shown, credential)) => (Some(shown), credential),
@@ -73,7 +75,8 @@ impl Server {
     fn judge(&self, last: &ClientFinal<'_>, asked: Asked) -> Result<Step, Refused> {
         let Asked { shown, credential, nonce, header, said } = asked;
         let channel = STANDARD.decode(last.channel).unwrap_or_default();
-        // librdkafka says its own part twice before 2.6.1; some clients say the shortest header in any case, and it binds nothing.
+        // librdkafka before 2.6.1 repeats its own part of the nonce. Some clients always send the shortest
+        // header, which is harmless without channel binding.
         if !last.nonce.ends_with(&nonce) || (channel != header.as_bytes() && channel != b"n,,") {
             return Err(Refused::plainly());
         }

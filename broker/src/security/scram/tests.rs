@@ -1,4 +1,4 @@
-//! Both sides against the RFC and against each other.
+//! Tests the client and the server against the RFC and against each other.
 
 use bytes::Bytes;
 use cluster::metadata::Security;
@@ -37,17 +37,17 @@ fn step(server: &mut Server, message: &[u8], security: &Security, nonce: &str) -
     )
 }
 
-/// A whole login; None once it was refused.
+/// Runs a complete exchange; `None` if it fails.
 fn log_in(hash: Hash, security: &Security, user: &str, password: &str) -> Option<Shown> {
     let mut client = Client::new(hash, user, Secret(Some(password.to_owned())), false, "fyko+d2l".to_owned());
     let mut server = Server::new(hash);
     let Ok(Step::GoesOn(challenge)) = step(&mut server, &client.first(), security, "3rfcNHYJY1Z") else {
-        panic!("nobody is refused before the end");
+        panic!("the first step never fails");
     };
     let proof = client.step(&challenge).unwrap().unwrap();
     match step(&mut server, &proof, security, "") {
         Ok(Step::Done(signature, shown)) => {
-            assert_eq!(client.step(&signature), Ok(None), "the server knows it, too");
+            assert_eq!(client.step(&signature), Ok(None), "the server's signature is valid");
             Some(shown)
         }
         refused => {
@@ -90,7 +90,7 @@ fn who_knows_the_password_is_in_and_nobody_else() {
         }
     }
     let other = security(&[("bob", Hash::Sha512, "word")]);
-    assert_eq!(log_in(Hash::Sha256, &other, "bob", "word"), None, "it has one for the other kind only");
+    assert_eq!(log_in(Hash::Sha256, &other, "bob", "word"), None, "the user has a credential only for the other mechanism");
 }
 
 #[test]
@@ -135,5 +135,5 @@ fn hostile_messages_are_refused() {
     }
     let mut client = client();
     client.step(b"r=mine1,s=AAAA,i=4096").unwrap();
-    assert!(client.step(b"v=AAAA").is_err(), "this server does not know the password");
+    assert!(client.step(b"v=AAAA").is_err(), "the server's signature is invalid");
 }

@@ -1,8 +1,8 @@
-//! Where the log of a commit log's frames is stored. A frame names only a topic id and a partition index.
+//! Finds the log that a commit log frame belongs to. A frame has only a topic id and a partition index.
 //!
-//! A partition directory with that topic id counts, whatever the metadata says: a member's metadata log may
-//! be behind after a power cut. A log's directory is durable before its first frame, so if no data directory of
-//! the node has it, the topic was deleted or the replica was removed.
+//! A partition directory with that topic id takes precedence over the metadata, because a member's metadata
+//! log may be behind after a power loss. A log's directory is durable before its first frame, so if no data
+//! directory of the node has it, the topic was deleted or the replica was removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,11 +26,11 @@ const IDENTITY_BYTES_MAX: usize = 4096;
 const NOT_ALL_DIRS: &str =
     "its log is in none of the given data directories; name all of log.dirs, and metadata.log.dir";
 
-/// What a node's metadata log says.
+/// The contents of a node's metadata log.
 pub(crate) struct NodeMetadata {
     pub(crate) node_id: i32,
     pub(crate) image: Image,
-    /// None if `quorum-state` cannot be understood.
+    /// `None` if `quorum-state` cannot be parsed.
     pub(crate) epochs: Option<Epochs>,
     /// The broker's defaults for topics; empty if its configuration is not known.
     pub(crate) statics: Overrides,
@@ -73,8 +73,8 @@ impl<'a> Layout<'a> {
         Ok(())
     }
 
-    /// The data directory and the log for frames that were found in directory `found_in`. None: no log needs
-    /// them. An error says why that cannot be told, and what to do.
+    /// Returns the data directory and log for frames found in directory `found_in`, or `None` if no log needs
+    /// them. An error explains why that cannot be determined, and what to do.
     pub(super) fn locate(&self, id: PartitionId, found_in: usize) -> Result<Option<(usize, LogDir)>, String> {
         let stored = self.stored.get(&id).map_or(&[][..], Vec::as_slice);
         let place = match (stored.iter().find(|(dir, _)| *dir == found_in), stored) {
@@ -97,11 +97,12 @@ impl<'a> Layout<'a> {
         let Some(topic) = metadata.image.topics.by_id(id.topic) else { return Ok(None) };
         let assigned = topic.partition(id.index).and_then(|it| it.directory_of(metadata.node_id));
         let Some(assigned) = assigned else { return Ok(None) };
-        // A move renames the old directory only when the copy has every record; a repair starts from nothing.
+        // The frames are not needed: a move renames the old directory only when the future replica has every
+        // record, and a repair starts empty.
         if self.moving.contains(&id) || self.dir_ids.contains(&directory::in_repair(assigned)) {
             return Ok(None);
         }
-        // As a start would: the replay creates the log again, or reports which records are gone.
+        // As at startup, the replay recreates the log or reports which records are lost.
         let dir = match directory::is_reserved(assigned) {
             true => found_in,
             false => self.dir_ids.iter().position(|id| denotes(assigned, *id)).ok_or(NOT_ALL_DIRS)?,
@@ -114,8 +115,8 @@ impl<'a> Layout<'a> {
         self.stored.contains_key(&PartitionId { topic: log.topic_id, index: log.partition })
     }
 
-    /// Whether the metadata has the log in this data directory. If not, it was moved there by hand, and that
-    /// directory's catalogue may describe an earlier copy.
+    /// Whether the metadata assigns the log to this data directory. If not, it was moved there by hand, and
+    /// that directory's catalogue may describe an earlier replica.
     pub(super) fn is_assigned(&self, log: &LogDir, dir: usize) -> bool {
         let assigned = self.metadata.and_then(|metadata| {
             let topic = metadata.image.topics.by_id(log.topic_id)?;
@@ -125,9 +126,11 @@ impl<'a> Layout<'a> {
             .is_some_and(|assigned| directory::is_reserved(assigned) || denotes(assigned, self.dir_ids[dir]))
     }
 
-    /// Settings only decide where segments roll and how dense indexes are, so defaults do if none are known.
+    /// The log's settings. They only affect segment rolling and index density, so defaults suffice if none
+    /// are known.
     pub(super) fn config(&self, log: &LogDir) -> LogConfig {
-        // The broker's default may be `compact`, and gaps between segments must not count as damage then.
+        // The broker's default may be `compact`, in which case gaps between segments must not count as
+        // corruption.
         let defaults = LogConfig { is_compacted: true, keeps_tail: false, ..LogConfig::default() };
         let Some(metadata) = self.metadata else { return defaults };
         let topic = metadata.image.topic_config(&log.topic, metadata.node_id, &metadata.statics);
@@ -140,7 +143,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// For messages.
+    /// The partition's name for messages.
     pub(super) fn name(&self, id: PartitionId) -> String {
         match self.metadata.and_then(|metadata| metadata.image.topics.by_id(id.topic)) {
             Some(topic) => folder_name(&topic.name, id.index),
@@ -149,7 +152,7 @@ impl<'a> Layout<'a> {
     }
 }
 
-/// None if it is missing or damaged.
+/// Reads a directory's topic id; `None` if it is missing or corrupt.
 async fn topic_id(disk: &dyn Disk, folder: &str) -> Option<Uuid> {
     let bytes = read_whole(disk, &format!("{folder}/{PARTITION_METADATA}"), IDENTITY_BYTES_MAX).await;
     parse_partition_metadata(&bytes.ok()??).ok()
@@ -172,7 +175,7 @@ mod tests {
     const ID: PartitionId = PartitionId { topic: Uuid([7; 16]), index: 0 };
     const UNKNOWN: PartitionId = PartitionId { topic: Uuid([8; 16]), index: 0 };
 
-    /// `t-0` has one replica: on this broker, in this directory.
+    /// Metadata in which `t-0` has one replica, on `broker` in `directory`.
     fn metadata(broker: i32, directory: Uuid) -> NodeMetadata {
         let records = [
             MetadataRecord::RegisterBroker(RegisterBrokerRecord {
@@ -200,7 +203,7 @@ mod tests {
         Layout { dir_ids: DIRS.to_vec(), ..Layout::new(Some(metadata)) }
     }
 
-    /// For frames that were found in the first directory.
+    /// Locates frames that were found in the first directory.
     fn dir(layout: &Layout<'_>, id: PartitionId) -> Result<Option<usize>, String> {
         Ok(layout.locate(id, 0)?.map(|(dir, _)| dir))
     }

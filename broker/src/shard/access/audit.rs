@@ -1,5 +1,6 @@
-//! The audit log: who was denied or allowed what, and why, in the words of Kafka's. Lines are written on a helper thread; while that
-//! is slow they wait, up to a number, and then are left out and counted.
+//! The audit log: which principal was allowed or denied which operation, and why, in the format of Kafka's
+//! authorizer log. A helper thread writes the lines. If it falls behind, lines are queued up to a limit, and
+//! then dropped and counted.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -12,10 +13,10 @@ use super::Rights;
 use crate::loggers;
 use crate::shard::Shard;
 
-/// Lines of a core that nobody has written yet.
+/// The maximum number of unwritten lines per core.
 const WAITING_MAX: usize = 10_000;
 
-/// A core's part of it.
+/// One core's queue of audit log lines.
 #[derive(Default)]
 pub(crate) struct Audit {
     waiting: RefCell<Vec<String>>,
@@ -70,7 +71,7 @@ impl Audit {
             if lines.is_empty() {
                 break;
             }
-            // What names hold must not look like a line of its own.
+            // Replace control characters, so that a name cannot forge a log line.
             let write = move || {
                 for line in lines {
                     tracing::info!(target: loggers::AUDIT, "{}", line.replace(char::is_control, " "));
@@ -82,7 +83,7 @@ impl Audit {
     }
 }
 
-/// As Kafka's audit log calls it.
+/// The resource type's name in Kafka's authorizer log.
 fn type_name(kind: ResourceType) -> &'static str {
     match kind {
         ResourceType::Topic => "Topic",

@@ -1,22 +1,24 @@
-//! What each API asks for. It asks for nothing else, and a test shows that it does without none.
+//! The permissions that each API requires. An API checks no others, and a test shows that it needs each of
+//! them.
 
 use cluster::access::Operation::{self, *};
 use cluster::access::ResourceType::{self, *};
 use protocol::api_key::ApiKey;
 
-/// An API, what a caller must be allowed to do, and with what. Several rows are several rights, of which sometimes one is enough.
+/// Each row is an API, an operation and a resource type. An API with several rows checks several permissions;
+/// sometimes one of them is enough.
 pub(crate) const RIGHTS: &[(ApiKey, Operation, ResourceType)] = &[
     (ApiKey::Produce, Write, Topic),
     (ApiKey::Produce, Write, TransactionalId),
     (ApiKey::Fetch, Read, Topic),
-    // A broker with a replica.
+    // For follower fetches.
     (ApiKey::Fetch, ClusterAction, Cluster),
     (ApiKey::ListOffsets, Describe, Topic),
     (ApiKey::Metadata, Describe, Topic),
-    // For topics that are created by being asked for, one of these.
+    // Automatic topic creation needs one of these two.
     (ApiKey::Metadata, Create, Cluster),
     (ApiKey::Metadata, Create, Topic),
-    // Who wants to know what it may do.
+    // To report the cluster's authorized operations.
     (ApiKey::Metadata, Describe, Cluster),
     (ApiKey::OffsetCommit, Read, Group),
     (ApiKey::OffsetCommit, Read, Topic),
@@ -29,15 +31,15 @@ pub(crate) const RIGHTS: &[(ApiKey, Operation, ResourceType)] = &[
     (ApiKey::LeaveGroup, Read, Group),
     (ApiKey::SyncGroup, Read, Group),
     (ApiKey::DescribeGroups, Describe, Group),
-    // All groups, or those.
+    // To list all groups, or only the authorized ones.
     (ApiKey::ListGroups, Describe, Cluster),
     (ApiKey::ListGroups, Describe, Group),
-    // Either.
+    // Either of these two.
     (ApiKey::CreateTopics, Create, Cluster),
     (ApiKey::CreateTopics, Create, Topic),
-    // To be told how the topic is set.
+    // To return the topic's configs.
     (ApiKey::CreateTopics, DescribeConfigs, Topic),
-    // All topics, or those; and to see the name of one that is known by id.
+    // Delete on the cluster or on the topic. Describe reveals the name of a topic that is requested by id.
     (ApiKey::DeleteTopics, Delete, Cluster),
     (ApiKey::DeleteTopics, Delete, Topic),
     (ApiKey::DeleteTopics, Describe, Topic),
@@ -45,17 +47,17 @@ pub(crate) const RIGHTS: &[(ApiKey, Operation, ResourceType)] = &[
     (ApiKey::InitProducerId, Write, TransactionalId),
     // Or Write on any topic.
     (ApiKey::InitProducerId, IdempotentWrite, Cluster),
-    // Either.
+    // Either of these two.
     (ApiKey::OffsetForLeaderEpoch, ClusterAction, Cluster),
     (ApiKey::OffsetForLeaderEpoch, Describe, Topic),
     (ApiKey::AddPartitionsToTxn, Write, TransactionalId),
     (ApiKey::AddPartitionsToTxn, Write, Topic),
-    // In the versions of brokers.
+    // For the request versions that brokers send.
     (ApiKey::AddPartitionsToTxn, ClusterAction, Cluster),
     (ApiKey::AddOffsetsToTxn, Write, TransactionalId),
     (ApiKey::AddOffsetsToTxn, Read, Group),
     (ApiKey::EndTxn, Write, TransactionalId),
-    // Either.
+    // Either of these two.
     (ApiKey::WriteTxnMarkers, Alter, Cluster),
     (ApiKey::WriteTxnMarkers, ClusterAction, Cluster),
     (ApiKey::TxnOffsetCommit, Write, TransactionalId),
@@ -86,14 +88,14 @@ pub(crate) const RIGHTS: &[(ApiKey, Operation, ResourceType)] = &[
     (ApiKey::AlterClientQuotas, AlterConfigs, Cluster),
     (ApiKey::DescribeUserScramCredentials, Describe, Cluster),
     (ApiKey::AlterUserScramCredentials, Alter, Cluster),
-    // For somebody else.
+    // To create a token for another user.
     (ApiKey::CreateDelegationToken, CreateTokens, User),
-    // Others' than one's own: the token itself, or all of its owner's.
+    // For other users' tokens: a permission on the token, or on all tokens of its owner.
     (ApiKey::DescribeDelegationToken, Describe, DelegationToken),
     (ApiKey::DescribeDelegationToken, DescribeTokens, User),
     (ApiKey::DescribeQuorum, Describe, Cluster),
     (ApiKey::UpdateFeatures, Alter, Cluster),
-    // Who wants to know what it may do.
+    // To report the cluster's authorized operations.
     (ApiKey::DescribeCluster, Describe, Cluster),
     (ApiKey::DescribeProducers, Read, Topic),
     (ApiKey::UnregisterBroker, Alter, Cluster),
@@ -109,13 +111,13 @@ pub(crate) const RIGHTS: &[(ApiKey, Operation, ResourceType)] = &[
     (ApiKey::DescribeTopicPartitions, Describe, Topic),
 ];
 
-/// Who is who, or what a client says of itself.
+/// APIs that need no permission, such as those for authentication and client telemetry.
 #[cfg(test)]
 pub(crate) const FOR_EVERYBODY: &[ApiKey] = &[
     ApiKey::ApiVersions,
     ApiKey::SaslHandshake,
     ApiKey::SaslAuthenticate,
-    // The token says who may.
+    // The token itself names who may renew or expire it.
     ApiKey::RenewDelegationToken,
     ApiKey::ExpireDelegationToken,
     ApiKey::GetTelemetrySubscriptions,
@@ -132,12 +134,14 @@ mod tests {
 
     use super::*;
 
-    /// docs/rights.md, from the table.
+    /// Generates the documentation page from the table.
     fn document() -> String {
         let mut text = String::from(
-            "# What each API asks for\n\nAs in Apache Kafka. Sometimes one of several rights is enough. Generated from \
-             `broker/src/shard/access/rights.rs`;\n`UPDATE_DOCS=1 cargo test -p broker` writes it anew. \
-             [Rights](security.md#rights) says how rules are made.\n\n| API | Operation | On |\n|--|--|--|\n",
+            "# Permissions that each API requires\n\nThese are the same as in Apache Kafka. Sometimes \
+             one of several permissions is enough. This page is generated from \
+             `broker/src/shard/access/permissions.rs`;\n`UPDATE_DOCS=1 cargo test -p broker` regenerates \
+             it. [Security](security.md) explains how to create ACLs.\n\n| API | Operation | On \
+             |\n|--|--|--|\n",
         );
         let mut rows: Vec<String> = RIGHTS
             .iter()

@@ -1,4 +1,5 @@
-//! The part of a produce request that one core owns: appended at once, then awaited as a whole.
+//! The partitions of a Produce request that one core owns. They are appended at once and then awaited
+//! together.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -16,11 +17,11 @@ use crate::patience::Timer;
 use crate::shard::verifying::TransactionalBatch;
 use crate::shard::{PartitionId, Shard};
 
-/// What holds for all partitions of a request.
+/// The parameters that apply to all partitions of a request.
 #[derive(Clone)]
 pub(crate) struct Terms {
     pub(crate) version: i16,
-    /// acks=all.
+    /// Whether the request has acks=all.
     pub(crate) by_all: bool,
     pub(crate) transactional_id: Option<Arc<str>>,
     pub(crate) deadline_ns: u64,
@@ -28,7 +29,7 @@ pub(crate) struct Terms {
 
 /// One partition of a request. It carries the records to their core and the outcome back.
 pub(super) struct Entry {
-    /// In the request.
+    /// The partition's position in the request.
     pub(super) position: usize,
     pub(super) id: PartitionId,
     records: Bytes,
@@ -36,7 +37,8 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// Kafka: after a timeout the records stay in the log. They may become durable, and a retry finds them.
+    /// The outcome starts as a timeout. Kafka: after a timeout the records stay in the log; they may still
+    /// become durable, and a retry finds them there.
     pub(super) fn new(position: usize, id: PartitionId, records: Bytes) -> Self {
         Self { position, id, records, outcome: Outcome::refused(ErrorCode::REQUEST_TIMED_OUT) }
     }
@@ -44,9 +46,9 @@ impl Entry {
 
 pub(super) struct Batch {
     entries: Vec<Entry>,
-    /// One for each entry.
+    /// One pending append per entry.
     waits: Vec<Appending>,
-    /// The entries before this one have their outcomes.
+    /// The index of the first entry without an outcome.
     next: usize,
     deadline_ns: u64,
 }
@@ -60,7 +62,7 @@ impl Batch {
         Self { entries, waits, next: 0, deadline_ns: terms.deadline_ns }
     }
 
-    /// Waits for all outcomes, or until the deadline. Call it once.
+    /// Waits for all outcomes, or until the deadline. Must be called only once.
     pub(super) async fn finish(&mut self, shard: &Shard, timer: &Timer) -> Vec<Entry> {
         poll_fn(|context| self.poll(timer, context)).await;
         shard.appends.spare_waits.give(std::mem::take(&mut self.waits));
@@ -98,7 +100,7 @@ fn append(shard: &Rc<Shard>, id: PartitionId, records: Bytes, terms: &Terms) -> 
     }
 }
 
-/// None for records that belong to no transaction.
+/// Returns `None` for records that are not part of a transaction.
 fn transactional_batch(produced: &Produced, terms: &Terms) -> Option<TransactionalBatch> {
     let transactional_id = terms.transactional_id.as_ref()?;
     let batch = BatchView::parse(&produced.records).ok()?;
@@ -132,7 +134,7 @@ mod tests {
         Appending::deferred(pending())
     }
 
-    /// Finishes after some milliseconds.
+    /// An append that finishes after `time_ms` milliseconds.
     #[allow(clippy::async_yields_async, reason = "the wait for durability follows the append")]
     fn slow(time_ms: u64) -> Appending {
         Appending::deferred(async move {
@@ -160,7 +162,7 @@ mod tests {
                 assert_eq!(errors(&timer, 3_600_000, vec![slow(1)]).await, [DONE]);
                 let mixed = vec![done(), hung(), done(), hung()];
                 assert_eq!(errors(&timer, 20, mixed).await, [DONE, TIMED_OUT, DONE, TIMED_OUT]);
-                // Leaves it set to an earlier one.
+                // Leaves the timer set to an earlier deadline than the next request's.
                 errors(&timer, 20, vec![slow(1)]).await;
                 assert_eq!(errors(&timer, 3_600_000, vec![slow(50)]).await, [DONE]);
             })

@@ -1,5 +1,5 @@
-//! Tasks that await a batch from another core and send its outcomes back. Each is reused with its timer,
-//! so a request spawns nothing, and a group commit wakes only the tasks whose batches it concerns.
+//! Tasks that await a batch from another core and send its outcomes back. Tasks and their timers are reused,
+//! so a request spawns nothing, and a group commit wakes only the tasks whose batches it covers.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -14,15 +14,15 @@ use crate::patience::Timer;
 use crate::shard::timed::timed;
 use crate::shard::{Shard, here};
 
-/// Further tasks end when their batch is done.
+/// The maximum number of idle tasks. Any further task exits when its batch is done.
 const IDLE_MAX: usize = 256;
 
-/// Where a batch came from.
+/// The core that sent a batch, and the batch's id there.
 #[derive(Clone, Copy)]
 pub(super) struct Origin {
     pub(super) core: usize,
     pub(super) number: u64,
-    /// The time spent on it counts towards a quota.
+    /// Whether the time spent on the batch counts towards a request quota.
     pub(super) is_timed: bool,
 }
 

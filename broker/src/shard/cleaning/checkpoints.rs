@@ -1,7 +1,7 @@
-//! `cleaner-offset-checkpoint`: where the compacted part of each log ends. Core 0 writes it for all cores.
+//! `cleaner-offset-checkpoint`, which holds each log's first dirty offset. Core 0 writes it for all cores.
 //!
-//! An offset that has risen is written within seconds; losing it costs a compaction. One that has fallen is
-//! written before the replica fetches again, or new records would count as compacted after a crash.
+//! A raised offset is written within seconds; losing it only costs a compaction. A lowered offset is written
+//! before the replica fetches again, or new records would count as compacted after a crash.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -20,21 +20,21 @@ use crate::partition::Partition;
 use crate::partition::home::Home;
 use crate::shard::Shard;
 
-/// How soon after a compaction the checkpoint files say so.
+/// How soon after a compaction the checkpoint files are updated.
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(5);
-/// A line a partition.
+/// The size limit of the file, which has one line per partition.
 const CHECKPOINT_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Default)]
 pub(super) struct Checkpoints {
-    /// Core 0: some core has compacted something since the checkpoint files were written.
+    /// Core 0 only: some core has compacted a log since the checkpoint files were written.
     is_ahead: Cell<bool>,
-    /// This core is having stale checkpoints rewritten.
+    /// This core has a rewrite of stale checkpoints in progress.
     is_saving: Cell<bool>,
     warnings: LogLimit,
 }
 
-/// Where the clean part ends now. Core 0 writes it down.
+/// Records a log's new first dirty offset and has core 0 write it later.
 pub(super) async fn note(shard: &Rc<Shard>, partition: &Partition, first_dirty: i64) {
     partition.home().cleaned.borrow_mut().insert(partition.dir().folder(), first_dirty);
     let is_ahead = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
@@ -47,7 +47,7 @@ pub(super) async fn note(shard: &Rc<Shard>, partition: &Partition, first_dirty: 
 pub(super) async fn keep(shard: Rc<Shard>) {
     while !shard.is_closing() {
         host().sleep(CHECKPOINT_EVERY).await;
-        // A leader has no fetch that would see to it.
+        // A follower does this before it fetches, but a leader does not fetch.
         if shard.partitions.borrow().values().any(|partition| partition.has_stale_checkpoints()) {
             shard.save_stale_checkpoints();
         }
@@ -57,7 +57,8 @@ pub(super) async fn keep(shard: Rc<Shard>) {
     }
 }
 
-/// Core 0: writes the file of each directory that is online. Says for each directory whether it did.
+/// Core 0 only: writes the file in each online log directory. Returns for each directory whether it was
+/// written.
 async fn save_online(shard: &Rc<Shard>) -> Vec<bool> {
     let mut saved = vec![false; shard.homes.len()];
     let Some(_turn) = shard.turn_to_note().await else { return saved };
@@ -70,7 +71,7 @@ async fn save_online(shard: &Rc<Shard>) -> Vec<bool> {
         if let Err(error) = written
             && let Some(suppressed) = shard.cleaning.checkpoints.warnings.admit(host().now_ns())
         {
-            tracing::warn!(%error, suppressed, "cleaner-offset-checkpoint cannot be written");
+            tracing::warn!(%error, suppressed, "failed to write cleaner-offset-checkpoint");
         }
     }
     saved
@@ -98,21 +99,22 @@ async fn save_stale(shard: Rc<Shard>) {
 }
 
 impl Shard {
-    /// Has the catalogue and the cleaner and high watermark checkpoints rewritten in the background, for all
-    /// partitions of this core that need it.
+    /// Rewrites the catalogue, the cleaner checkpoint and the high watermark checkpoint in the background,
+    /// for all partitions of this core whose entries are stale.
     pub(in crate::shard) fn save_stale_checkpoints(self: &Rc<Self>) {
         if !self.cleaning.checkpoints.is_saving.replace(true) {
             host().spawn(Class::Append, Box::pin(save_stale(self.clone())));
         }
     }
 
-    /// Where clean parts end, as the last run wrote it down. What cannot be read costs another compaction.
+    /// Loads the first dirty offsets that the last run saved. An unreadable file only costs another
+    /// compaction.
     pub(in crate::shard) async fn load_cleaner_offsets(&self, home: &Home) -> Result<(), Error> {
         let Some(bytes) = read_whole(&*home.disk, CLEANER_OFFSETS, CHECKPOINT_BYTES_MAX).await? else {
             return Ok(());
         };
         let lines = parse_offsets(&bytes).unwrap_or_else(|damage| {
-            tracing::warn!(%damage, "cleaner-offset-checkpoint cannot be read");
+            tracing::warn!(%damage, "failed to parse cleaner-offset-checkpoint; its logs will be compacted again");
             Vec::new()
         });
         let folder = |line: &PartitionOffset| {
@@ -122,7 +124,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Core 0: Kafka's checkpoint files, one a directory, from what all cores know.
+    /// Core 0 only: writes the file in each log directory, with the offsets of all cores.
     pub(in crate::shard) async fn save_cleaner_offsets(self: &Rc<Self>) -> Result<(), Error> {
         for (home, bytes) in self.homes.iter().zip(self.print_cleaner_offsets().await) {
             write_atomically(&*home.disk, CLEANER_OFFSETS, bytes).await?;
@@ -130,7 +132,7 @@ impl Shard {
         Ok(())
     }
 
-    /// The content of each directory's file.
+    /// Returns the content of each log directory's file.
     async fn print_cleaner_offsets(self: &Rc<Self>) -> Vec<Vec<u8>> {
         let told = self
             .on_every_core(|shard| {
@@ -145,7 +147,7 @@ impl Shard {
         (0..self.homes.len()).map(print).collect()
     }
 
-    /// Of the partitions that are this core's.
+    /// Returns the first dirty offsets of this core's partitions in a log directory.
     fn cleaned_in(&self, home: &Home) -> Vec<PartitionOffset> {
         let (known, cleaned) = (home.known.borrow(), home.cleaned.borrow());
         let line = |(folder, offset): (&String, &i64)| {

@@ -1,4 +1,4 @@
-//! The commit log files that earlier runs left in one data directory.
+//! The commit log files that earlier runs left in one log directory.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -11,18 +11,18 @@ use crate::shard::PartitionId;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Files {
-    /// Numbers and names, oldest first.
+    /// The files' numbers and names, oldest first.
     pub(crate) names: Vec<(u64, String)>,
-    /// Above that of any of them.
+    /// A number higher than that of every existing file.
     pub(crate) next_number: u64,
 }
 
 /// The frames of one partition in one file, in the order in which they were written.
 pub(crate) struct PartitionFrames {
     pub(crate) id: PartitionId,
-    /// Index of the file's data directory.
+    /// The index of the file's log directory.
     pub(crate) dir: usize,
-    /// Of the file: later ones have higher numbers.
+    /// The file's number; later files have higher numbers.
     pub(crate) number: u64,
     pub(crate) frames: Vec<Frame>,
 }
@@ -33,7 +33,7 @@ impl Files {
         for entry in disk.list("").await.map_err(|error| Error::io("", error))? {
             if let Some((_, number)) = parse_file_name(&entry.name) {
                 files.next_number = files.next_number.max(number.saturating_add(1));
-                // A partition that Apache Kafka made may have such a name.
+                // A partition directory created by Apache Kafka may have such a name.
                 if !entry.is_dir {
                     files.names.push((number, entry.name));
                 }
@@ -60,7 +60,7 @@ impl Files {
 }
 
 impl PartitionFrames {
-    /// Reads one of [`Files::names`].
+    /// Reads one file of [`LeftoverFiles::names`] and groups its frames by partition.
     pub(crate) async fn read(disk: &dyn Disk, dir: usize, file: &(u64, String)) -> Result<Vec<Self>, Error> {
         let (number, name) = (file.0, &file.1);
         let mut grouped: BTreeMap<PartitionId, Vec<Frame>> = BTreeMap::new();

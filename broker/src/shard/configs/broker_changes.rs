@@ -1,4 +1,4 @@
-//! What only the broker itself can judge of a change to its dynamic settings: whether a listener exists, and
+//! Validation of dynamic broker configs that only the broker itself can do: whether a listener exists, and
 //! whether its key store and trust store load.
 
 use std::collections::BTreeSet;
@@ -20,20 +20,20 @@ use crate::transport::certificate::Purpose;
 use crate::transport::key::Key;
 use crate::transport::stores::{self, StoreError};
 
-/// A store may be on a file system that hangs.
+/// A key or trust store may be on a file system that hangs.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A change of listeners' settings that has to pass before it is stored.
+/// A check that a change of listener configs must pass before it is stored.
 pub(super) struct Check {
-    /// As they would be after the change.
+    /// The configs as they would be after the change.
     values: Values,
-    /// Those whose key or trust store changes, in upper case.
+    /// The listeners whose key store or trust store changes, in upper case.
     listeners: BTreeSet<String>,
-    /// A restricting setting of a listener that does not exist.
+    /// A restrictive config that no existing listener would enforce.
     unenforced: Option<String>,
 }
 
-/// The checks that a command needs, each with the index of its resource, in ascending order.
+/// Returns the checks that a command needs, each with the index of its resource, in ascending order.
 pub(super) fn checks(config: &Config, image: &Image, command: &AlterConfigs) -> Vec<(usize, Check)> {
     let none = Overrides::default();
     let check = |(name, after): (String, Overrides)| {
@@ -43,7 +43,7 @@ pub(super) fn checks(config: &Config, image: &Image, command: &AlterConfigs) -> 
         let of_stores = changed.iter().filter(|key| live_settings::key_setting(key).is_some());
         let listeners: BTreeSet<_> =
             of_stores.filter_map(|key| Some(split_listener(key)?.0.to_uppercase())).collect();
-        // Other brokers may have listeners that this one has not.
+        // A cluster-wide config may name listeners that only other brokers have.
         let is_only_here = !name.is_empty() || config.membership.is_none();
         let mut set = changed.iter().filter(|key| is_only_here && after.get(key).is_some());
         let unenforced = set.find(|key| is_unenforced(config, key)).map(|key| (*key).to_owned());
@@ -99,7 +99,7 @@ impl Check {
     }
 }
 
-/// Loads all that a listener would use. It blocks.
+/// Loads the key store and trust store that a listener would use. Blocks the thread.
 fn load(config: &Config, values: &Values, name: &str) -> Result<(), StoreError> {
     let settings = match config.listeners.iter().find(|it| it.name == name && it.protocol.is_encrypted()) {
         Some(listener) => settings_towards_clients(values, listener)?,
@@ -109,14 +109,16 @@ fn load(config: &Config, values: &Values, name: &str) -> Result<(), StoreError> 
         }
         None => return Ok(()),
     };
-    // A server reads its trust store only if it asks for certificates; a broker needs it to reach others.
+    // A server reads its trust store only if it requests client certificates, but the broker also needs it to
+    // connect to other nodes.
     if values.is_given_for(name, TRUST_STORES[0]) || values.is_given_for(name, TRUST_STORES[1]) {
         stores::trusted(&settings, Purpose::Client)?;
     }
     Key::of_server(settings).map(drop)
 }
 
-/// Kafka's controllers store whatever is set for all brokers, so a member refuses what it would not apply.
+/// Rejects configs that this broker cannot change at runtime. Kafka's controllers would store any
+/// cluster-wide broker config.
 pub(super) fn refuse_static(resource: &Altered) -> Result<(), Refused> {
     let is_broker = resource.kind == ResourceKind::Broker.code();
     let mut set = resource.changes.iter().filter(|change| is_broker && change.operation != operation::DELETE);
@@ -129,13 +131,13 @@ pub(super) fn refuse_static(resource: &Altered) -> Result<(), Refused> {
     }
 }
 
-/// Whether it is a setting of Kafka's brokers that is read only at the start here.
+/// Whether `key` is a Kafka broker config that Millstream reads only at startup.
 fn is_static(key: &str) -> bool {
     (split_listener(key).is_some() || broker_settings::find(key).is_some())
         && live_settings::find(key).is_none()
 }
 
-/// Logs those of the `changed` settings that are now stored for this broker and have no effect.
+/// Logs each `changed` config that is now stored for this broker but has no effect.
 pub(super) fn log_ignored(image: &Image, node_id: i32, changed: &BTreeSet<(String, String)>) {
     let node_id = node_id.to_string();
     for (resource, setting) in changed.iter().filter(|(it, _)| it.is_empty() || *it == node_id) {

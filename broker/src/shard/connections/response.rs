@@ -1,4 +1,4 @@
-//! A framed response, and the memory that a core reuses for small ones.
+//! A framed response, and the buffers that a core reuses for small responses.
 
 use std::cell::RefCell;
 
@@ -8,7 +8,7 @@ use reactor::BytesPool;
 
 use crate::shard::spares::Spares;
 
-/// Up to this size a response is copied into pooled memory, and the buffer it was encoded in is kept.
+/// Up to this size a response is copied into pooled memory, and its encoding buffer is reused.
 const POOLED_BYTES_MAX: usize = 16 << 10;
 
 thread_local! {
@@ -17,7 +17,7 @@ thread_local! {
     static PARTS: Spares<Bytes> = Spares::default();
 }
 
-/// A gather list; record bytes are never copied into it.
+/// A response as a list of buffers for a vectored write. Record bytes are never copied into it.
 pub(crate) struct Response {
     pub(crate) parts: Vec<Bytes>,
 }
@@ -27,7 +27,7 @@ impl Response {
         Self { parts: PARTS.with(Spares::take) }
     }
 
-    /// A frame of what `write` encodes, after its length.
+    /// Builds a length-prefixed frame from what `write` encodes.
     pub(crate) fn encode(
         write: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
     ) -> Result<Self, EncodeError> {
@@ -35,7 +35,7 @@ impl Response {
         writer.i32(0);
         write(&mut writer)?;
         let mut frame = writer.into_vec();
-        let length = i32::try_from(frame.len() - 4).expect("a response under 2 GiB");
+        let length = i32::try_from(frame.len() - 4).expect("a response is smaller than 2 GiB");
         frame[..4].copy_from_slice(&length.to_be_bytes());
         let mut response = Self::empty();
         if frame.len() > POOLED_BYTES_MAX {
@@ -51,7 +51,7 @@ impl Response {
         self.parts.iter().map(Bytes::len).sum()
     }
 
-    /// Keeps the list for another response.
+    /// Returns the list to the pool for another response.
     pub(crate) fn recycle(self) {
         PARTS.with(|spares| spares.give(self.parts));
     }

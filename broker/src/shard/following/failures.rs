@@ -1,4 +1,4 @@
-//! Why a replica fetch fails, and the log lines about failures that last.
+//! Replica fetch errors, and the log lines for failures that persist.
 
 use std::cell::Cell;
 
@@ -10,7 +10,7 @@ use crate::partition::Partition;
 use crate::partition::follow::{TakeError, Wanted};
 use crate::peer::PeerError;
 
-/// Of a whole fetch, or of one partition in it.
+/// The failure of an entire fetch or of one partition in it.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FetchError {
     #[error("the leader has registered no endpoint for this broker's inter.broker.listener.name")]
@@ -37,7 +37,7 @@ pub(super) enum FetchError {
     Take(#[from] TakeError),
     #[error("the local log failed: {0}")]
     Storage(#[from] storage::Error),
-    #[error("the local log is damaged, and is replaced once the controller has taken it offline")]
+    #[error("the local log is corrupt and will be replaced once the controller has taken it offline")]
     Damaged,
     #[error("the local log is still being opened or flushed")]
     SlowDisk,
@@ -48,8 +48,9 @@ pub(super) enum FetchError {
 impl FetchError {
     pub(super) fn of_partition(error: ErrorCode) -> Self {
         match error {
-            // Following from the leader's local start is not safe: elected, this replica would announce that
-            // offset as the log start, and the other replicas would delete everything below it.
+            // Fetching from the leader's local start offset is not safe: if elected, this replica would
+            // announce that offset as the log start offset, and the other replicas would delete everything
+            // below it.
             ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => Self::Tiered,
             ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
                 Self::Unauthorized(error)
@@ -58,7 +59,7 @@ impl FetchError {
         }
     }
 
-    /// The leader has evicted the fetch session, or has lost its place in it. A full fetch cures that.
+    /// Whether the leader has evicted the fetch session or is out of step with it. A full fetch fixes that.
     pub(super) fn is_lost_session(&self) -> bool {
         matches!(
             self,
@@ -71,9 +72,9 @@ impl FetchError {
     }
 }
 
-/// A whole fetch that began at `began_ns` has failed.
+/// Records and logs the failure of an entire fetch that started at `started_ns`.
 pub(super) fn fetch_failed(failures: &FailureStreak, leader: i32, began_ns: u64, error: &FetchError) {
-    // A fetch that timed out has been failing since it began.
+    // A fetch that timed out has been failing since it started.
     let at_start = failures.failed(began_ns);
     match failures.failed(host().now_ns()).or(at_start) {
         Some(lasted) => {
@@ -89,11 +90,11 @@ pub(super) fn fetch_succeeded(failures: &FailureStreak, leader: i32) {
     }
 }
 
-/// The failures of one followed partition.
+/// The failure state of one follower replica.
 #[derive(Default)]
 pub(super) struct Health {
     failures: FailureStreak,
-    /// Where the log ended at the last failure of the current streak; -1 if it was not open.
+    /// The log end offset at the last failure of the current streak; -1 if the log was not open.
     failed_at: Cell<Option<i64>>,
 }
 
@@ -107,7 +108,7 @@ impl Health {
     }
 }
 
-/// Logs the failures of one core's partitions. Thousands may fail for one cause.
+/// Logs the failures of one core's partitions, with a rate limit because thousands may fail for one cause.
 #[derive(Default)]
 pub(super) struct Reporter {
     warnings: LogBudget,
@@ -129,9 +130,9 @@ impl Reporter {
         }
     }
 
-    /// A fetch of the partition has completed without an error.
+    /// Records that a fetch of the partition completed without an error.
     pub(super) fn fetched(&self, health: &Health, partition: &Partition, leader: i32, asked: Wanted) {
-        // Records that are still being written may fail as the last ones did.
+        // Not recovered yet: the records that are still being written may fail like the previous ones.
         if partition.position().is_none() && health.failed_at.get() == Some(asked.offset) {
             return;
         }

@@ -1,7 +1,7 @@
-//! What a follower's next fetch reports. Only partitions in [`Leader::changed`] are visited.
+//! Builds a follower's next fetch. Only partitions in [`ReplicaFetcher::changed`] are visited.
 //!
-//! A partition enters that set when a response or the metadata names it. It stays there for as long as its
-//! position can change without either: while it is left out of the session, fails, or is not settled.
+//! A partition enters that set when a response or a metadata change names it. It stays as long as its
+//! position can change without either: while it is left out of the session, failing or not settled.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -24,8 +24,8 @@ impl Followed {
 }
 
 impl Shard {
-    /// Waits until what the last response brought is durable, then gives the session the new positions.
-    /// Returns the partitions that are fetched again after a failure.
+    /// Waits until the last response's records are durable, then passes the new positions to the session.
+    /// Returns the partitions that are being retried after a failure.
     pub(super) async fn update_session(
         self: &Rc<Self>,
         from: &Leader,
@@ -38,7 +38,8 @@ impl Shard {
         }
         let now_ns = host().now_ns();
         self.prepare_changed(from, peer, now_ns).await?;
-        // Order: after the last wait, so that each is fetched from the leader of the epoch that is named.
+        // Order: after the last await, so that each partition is fetched from the leader of the epoch that
+        // the request names.
         let (partitions, mut changed) = (from.partitions.borrow(), from.changed.borrow_mut());
         tracing::trace!(leader = from.id, visited = changed.len(), "building a replica fetch");
         let mut failing = Vec::new();
@@ -61,7 +62,7 @@ impl Shard {
         Ok(failing)
     }
 
-    /// Does what partitions need before their next fetch, within one deadline for all.
+    /// Prepares the changed partitions for their next fetch, with one deadline for all.
     async fn prepare_changed(
         self: &Rc<Self>,
         from: &Leader,
@@ -96,7 +97,8 @@ impl Shard {
         Ok(())
     }
 
-    /// One group commit makes all of them durable, so in turn this waits once.
+    /// Waits for the partitions' writes. One group commit makes all of them durable, so the loop effectively
+    /// waits once.
     async fn until_written(&self, from: &Leader, busy: &[Rc<Followed>]) {
         for followed in busy.iter().take_while(|_| !self.is_closing()) {
             let partition = &followed.partition;
@@ -112,5 +114,5 @@ impl Shard {
     }
 }
 
-/// How long a fetch waits for logs to open or flush before it goes without them.
+/// How long a fetch waits for logs to open or sync before it proceeds without them.
 const WRITE_WAIT_MAX: Duration = Duration::from_secs(1);

@@ -1,4 +1,5 @@
-//! A follower whose log does not fit its leader's, by offsets alone: it asks where the leader's begins and ends.
+//! Handles a follower whose offsets do not fit its leader's log (OFFSET_OUT_OF_RANGE), using ListOffsets to
+//! get the leader's log start and end offsets.
 
 use std::rc::Rc;
 
@@ -17,7 +18,8 @@ const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
 impl Shard {
-    /// Kafka: a log that is longer than the leader's is cut to its end; any other is behind the leader's start, and goes.
+    /// Kafka: a log that is longer than the leader's is truncated to the leader's end. A log that ends before
+    /// the leader's start is discarded and restarts there.
     pub(super) async fn restart(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
@@ -31,11 +33,11 @@ impl Shard {
             return Ok(partition.truncate_diverged(&log, end).await?);
         }
         if start > asked.offset {
-            tracing::info!(partition = %partition.dir(), start, "the leader's log begins later: this one begins anew");
+            tracing::info!(partition = %partition.dir(), start, "the local log ends before the leader's log start offset; discarding it and restarting there");
             partition.cut(&log, Cut::AnewAt(start)).await?;
             return Ok(partition.check_start(&log, asked.leader_epoch, start).await?);
         }
-        // A leader cannot place an epoch later than its own, and will refuse every fetch that names one.
+        // A leader cannot look up an epoch later than its own, and rejects every fetch that names one.
         if asked.last_epoch > asked.leader_epoch
             && !partition.is_electable()
             && let Some((_, offset)) = log.end_offset_for_epoch(asked.leader_epoch)
@@ -45,7 +47,7 @@ impl Shard {
         Err(FetchError::OutOfRange { start, end })
     }
 
-    /// See [`Partition::has_doubtful_start`].
+    /// Verifies the log's start against the leader's log start offset.
     pub(super) async fn check_start(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
@@ -53,7 +55,7 @@ impl Shard {
     ) -> Result<(), FetchError> {
         let Some(asked) = partition.position() else { return Ok(()) };
         let start = match self.offset_of_leader(partition, asked, EARLIEST, peer).await {
-            // Fetching needs fewer rights than this precaution, and Kafka does without it.
+            // This precaution needs more permissions than fetching does, and Kafka does without it.
             Err(FetchError::Unauthorized(_)) => asked.offset,
             start => start?,
         };

@@ -1,4 +1,4 @@
-//! A fetch session as who fetches sees it: only what is new is said (KIP-227).
+//! The follower's side of an incremental fetch session (KIP-227), in which a request names only the changes.
 
 use std::collections::BTreeMap;
 
@@ -10,23 +10,23 @@ use crate::config::replication::Replication;
 use crate::partition::follow::Wanted;
 use crate::shard::PartitionId;
 
-/// 0: there is none yet.
+/// A fetch session with one leader. Its `id` is 0 until the leader has created it.
 #[derive(Default)]
 pub(super) struct Session {
     id: i32,
     epoch: i32,
-    /// What the leader knows once it has the next request. A request that fails ends the session.
+    /// The positions that the leader will know after the next request. A failed request ends the session.
     told: BTreeMap<PartitionId, Wanted>,
-    /// What the next request adds, changes or (None) removes.
+    /// The partitions that the next request adds, changes or, with `None`, removes.
     updates: Vec<(PartitionId, Option<Wanted>)>,
-    /// In which turn each partition last got records. A leader fills its response in the order of the
-    /// request, so those that have waited longest go first.
+    /// When each partition last got records, as a sequence number. The leader fills its response in request
+    /// order, so the partitions that have waited longest go first.
     served_in: BTreeMap<PartitionId, u64>,
     turns: u64,
 }
 
 impl Session {
-    /// Sets where a partition is fetched from, at most once for each request. None: it is not fetched.
+    /// Sets a partition's fetch position, at most once per request. `None` removes the partition.
     pub(super) fn update(&mut self, id: PartitionId, wanted: Option<Wanted>) {
         let before = match wanted {
             Some(wanted) => self.told.insert(id, wanted),
@@ -40,7 +40,7 @@ impl Session {
         }
     }
 
-    /// Where the leader reads a partition from.
+    /// The position from which the leader reads a partition.
     pub(super) fn position(&self, id: PartitionId) -> Option<Wanted> {
         self.told.get(&id).copied()
     }
@@ -49,7 +49,7 @@ impl Session {
         self.told.is_empty()
     }
 
-    /// A request with the updates since the last response.
+    /// Builds a request with the updates since the last response.
     pub(super) fn request(&self, node_id: i32, broker_epoch: i64, rules: &Replication) -> FetchRequest {
         let mut changed: Vec<_> = self.updates.iter().filter_map(|(id, it)| Some((*id, (*it)?))).collect();
         if !self.is_incremental() {
@@ -88,12 +88,12 @@ impl Session {
         }
     }
 
-    /// The next request closes it and opens another, in which both sides say everything.
+    /// Makes the next request a full fetch, which closes this session and opens another.
     pub(super) fn begin_anew(&mut self) {
         self.epoch = 0;
     }
 
-    /// Before the updates of a full fetch.
+    /// Forgets all positions. Call before the updates of a full fetch.
     pub(super) fn clear(&mut self) {
         self.told.clear();
         self.updates.clear();
@@ -103,13 +103,13 @@ impl Session {
         self.epoch != 0
     }
 
-    /// The response had records of this partition.
+    /// Records that the response had records for this partition.
     pub(super) fn served(&mut self, id: PartitionId) {
         self.turns += 1;
         self.served_in.insert(id, self.turns);
     }
 
-    /// The request was answered. `id`: 0 if the leader keeps no session.
+    /// Advances the session after a response. `id` is 0 if the leader keeps no session.
     pub(super) fn heard(&mut self, id: i32) {
         self.updates.clear();
         if !self.is_incremental() {
@@ -160,7 +160,7 @@ mod tests {
         }
     }
 
-    /// The request after these updates, each a partition and its offset.
+    /// Builds the request after these updates, each a partition and its offset.
     fn next(
         session: &mut Session,
         updates: &[(i32, Option<i64>)],

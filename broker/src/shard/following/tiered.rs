@@ -1,4 +1,5 @@
-//! Warns of topics with tiered storage that have a replica on this broker: Millstream has no remote tier.
+//! Warns about topics with tiered storage that have a replica on this broker, because Millstream has no
+//! remote tier.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -10,14 +11,14 @@ use crate::log_limit::LogBudget;
 
 #[derive(Default)]
 pub(super) struct TieredTopics {
-    /// Of the metadata that was last searched.
+    /// The offset of the metadata image that was last searched.
     offset: Cell<i64>,
     warned: RefCell<BTreeSet<Uuid>>,
     lines: LogBudget,
 }
 
 impl TieredTopics {
-    /// Once for each topic.
+    /// Logs one warning per topic.
     pub(super) fn warn(&self, image: &Image, node_id: i32, now_ns: u64) {
         if self.offset.replace(image.offset) == image.offset {
             return;

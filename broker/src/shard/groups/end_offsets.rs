@@ -1,4 +1,5 @@
-//! Where the partitions end that groups read, for their lag. An end that is not known is left out.
+//! Looks up the end offsets of the partitions that groups consume, to compute consumer lag. Unknown offsets
+//! are omitted.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -16,13 +17,13 @@ use crate::shard::brokers::Lane;
 /// Topic, partition and high watermark.
 pub(crate) type EndOffset = (Box<str>, i32, i64);
 
-/// A scrape waits no longer for other brokers.
+/// How long a metrics scrape waits for other brokers.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const LATEST: i64 = -1;
 const CONSUMER: i32 = -1;
 
 impl Shard {
-    /// Of those that this core owns and has an in-sync replica of.
+    /// Returns the end offsets of those partitions that this core owns and has an in-sync replica of.
     pub(crate) fn ends_of(&self, partitions: &[(Box<str>, i32)]) -> Vec<EndOffset> {
         let end = |(topic, index): &(Box<str>, i32)| {
             let id = self.partition_id(topic, *index).ok().filter(|id| self.owner(*id) == self.core)?;
@@ -34,7 +35,8 @@ impl Shard {
         partitions.iter().filter_map(end).collect()
     }
 
-    /// Of those that other brokers lead, which are all asked at once.
+    /// Returns the end offsets of those partitions that other brokers lead. All leaders are queried
+    /// concurrently.
     pub(crate) async fn ends_at_leaders(self: Rc<Self>, partitions: Vec<(Box<str>, i32)>) -> Vec<EndOffset> {
         let mut by_leader: BTreeMap<i32, BTreeMap<Box<str>, Vec<ListOffsetsPartition>>> = BTreeMap::new();
         for (topic, partition_index) in partitions {

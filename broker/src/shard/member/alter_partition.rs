@@ -1,5 +1,5 @@
-//! AlterPartition: leaders here would have other replicas in sync. One request at a time for the whole broker, with all that is wanted
-//! by then.
+//! The AlterPartition client, through which leaders on this broker propose ISR changes. The broker has one
+//! request in flight at a time, containing all proposals queued by then.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -26,13 +26,13 @@ use crate::shard::{PartitionId, Shard, here};
 pub(super) struct Proposals {
     waiting: RefCell<BTreeMap<PartitionId, (Proposal, Promise<Verdict>)>>,
     is_asking: Cell<bool>,
-    /// Of requests as a whole.
+    /// Failures of entire requests.
     failures: FailureStreak,
     refusals: LogLimit,
 }
 
 impl Proposals {
-    /// Counts and logs what went wrong with a request for so many partitions.
+    /// Counts and logs the failures of a request that had `partitions` partitions.
     fn report(&self, shard: &Shard, partitions: usize, answer: &Result<AlterPartitionResponse, PeerError>) {
         let (now_ns, count) = (host().now_ns(), &shard.metrics.replication.isr_update_failures);
         let error = match answer {
@@ -65,18 +65,18 @@ impl Proposals {
                 let name = image.topics.by_id(topic.topic_id).map_or("(deleted)", |topic| &*topic.name);
                 let partition = format!("{name}-{}", refused.partition_index);
                 let error = ErrorCode(refused.error_code).name();
-                tracing::warn!(%partition, error, suppressed, "the controller refused an ISR change");
+                tracing::warn!(%partition, error, suppressed, "the controller rejected an ISR change");
             }
         }
     }
 }
 
-/// Has the controller asked, and tells the partition what came of it.
+/// Sends an ISR change to the controller and passes the outcome to the partition.
 pub(crate) fn propose(partition: Rc<Partition>, proposal: Proposal) {
     let shard = here();
     let id = PartitionId { topic: partition.dir().topic_id, index: partition.index };
     let asked = proposal.clone();
-    tracing::debug!(partition = %partition.dir(), isr = ?proposal.isr, "other replicas in sync are proposed");
+    tracing::debug!(partition = %partition.dir(), isr = ?proposal.isr, "proposing an ISR change");
     let deciding = shard.on(0, move |shard| match shard.member() {
         Some(member) => member.alter_partition(id, asked),
         None => Box::pin(std::future::ready(Verdict::Refused)),
@@ -151,7 +151,7 @@ impl Member {
     }
 }
 
-/// Of those partitions of which an answer says something.
+/// Returns the verdict for each partition on which the response is conclusive.
 fn verdicts(answer: AlterPartitionResponse) -> BTreeMap<PartitionId, Verdict> {
     let verdict = |topic, it: Answered| {
         let verdict = match ErrorCode(it.error_code) {
@@ -165,11 +165,12 @@ fn verdicts(answer: AlterPartitionResponse) -> BTreeMap<PartitionId, Verdict> {
 }
 
 impl Shard {
-    /// Followers that are behind for too long leave the replicas in sync.
+    /// Proposes to remove followers from the ISR that have lagged for too long.
     pub(in crate::shard) fn shrink_isrs(&self) {
         let led: Vec<Rc<Partition>> = self.partitions.borrow().values().cloned().collect();
         for partition in led {
-            // One that was waited for because it was about to join may be gone by now.
+            // A follower that held back the high watermark because it was about to join the ISR may be gone
+            // by now.
             partition.advance();
             if let Some(proposal) = partition.shrink() {
                 propose(partition, proposal);

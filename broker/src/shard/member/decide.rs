@@ -1,4 +1,5 @@
-//! What this broker asks the cluster's controller for in its own name. What clients ask for is forwarded.
+//! Requests that this broker sends to the controller under its own principal. Clients' requests are in
+//! `forward.rs`.
 
 use std::time::Duration;
 
@@ -14,13 +15,15 @@ use reactor::host;
 use super::Member;
 use crate::controller::ControllerError;
 
-/// For requests whose callers try again.
+/// The timeout for requests whose callers retry.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Long enough for an election: a start, or a move between directories, fails with the request.
+/// Long enough for an election, because a startup or a move between log directories fails if this request
+/// does.
 const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Member {
-    /// As the controller of a single node decides.
+    /// Executes a command on the remote controller, with the same reply as the local controller of a single
+    /// node.
     pub(in crate::shard) async fn decide(&self, command: Command) -> Result<Reply, ControllerError> {
         match command {
             Command::CreateTopics(CreateTopics { request, .. }) => {
@@ -37,7 +40,7 @@ impl Member {
                 self.lose_dirs(&lost.log_dirs);
                 Ok(Reply::TakeDirsOffline(Ok(())))
             }
-            // Kafka's controller begins one when it elects, and at no broker's wish.
+            // Kafka's controller starts a leader epoch when it elects a leader, never at a broker's request.
             Command::StartLeaderEpoch(_) => Ok(Reply::StartLeaderEpoch(Ok(()))),
             other => Err(ControllerError::Forwarded(format!("{other:?}").chars().take(40).collect())),
         }
@@ -66,7 +69,7 @@ impl Member {
             |it: &AssignReplicasToDirsResponse| it.error_code == ErrorCode::NOT_CONTROLLER.0;
         let response = self.send_own(request, ASSIGNMENT_TIMEOUT, is_not_controller).await?;
         let code = ErrorCode(response.error_code);
-        // UNSUPPORTED_VERSION: the metadata version has no directories, which is no failure.
+        // UNSUPPORTED_VERSION only means that the metadata version has no directory assignments.
         if code.is_err() && code != ErrorCode::UNSUPPORTED_VERSION {
             self.asking.report(ApiKey::AssignReplicasToDirs, &code);
         }

@@ -1,4 +1,5 @@
-//! Envelope: a client's request that only the controller can answer goes there whole, and its answer comes back whole.
+//! Forwards client requests that only the controller can handle, unchanged in an Envelope request, and
+//! returns the controller's response unchanged.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -30,18 +31,18 @@ use crate::promise::{Promise, begun, promise};
 use crate::shard::Shard;
 use crate::shard::connections::{Caller, Identity};
 
-/// As long as a client waits for a response, by Kafka's defaults.
+/// How long a client waits for a response with Kafka's defaults.
 pub(crate) const FORWARD_TIMEOUT_MAX: Duration = Duration::from_secs(30);
-/// A working controller gets this long even if the client allows less, or has closed its connection: some clients do
-/// not wait for the response.
+/// A working controller gets this long even if the client allows less or has disconnected, because some
+/// clients do not wait for the response.
 const FORWARD_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// How often a waiting request checks that its client is still connected.
 const CLIENT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What only members of a cluster serve: a single node has no quorum to change.
+/// APIs that only cluster members serve; a single node has no quorum to change.
 pub(crate) const OF_MEMBERS_ONLY: [ApiKey; 2] = [ApiKey::AddRaftVoter, ApiKey::RemoveRaftVoter];
 
-/// Whether a member of a cluster leaves a request to the controller.
+/// Whether a cluster member forwards this API to the controller.
 pub(crate) fn is_for_controller(key: ApiKey) -> bool {
     match key {
         ApiKey::CreateTopics
@@ -66,8 +67,8 @@ pub(crate) fn is_for_controller(key: ApiKey) -> bool {
 }
 
 impl Shard {
-    /// Sends a client's request, header included, to the controller; the response has the same form. The request is
-    /// withdrawn when the timeout passes or the client disconnects. Callable on any core.
+    /// Forwards a client's request, header included, to the controller; the response has the same form. The
+    /// request is canceled when the timeout expires or the client disconnects. Callable on any core.
     pub(crate) fn forward(
         self: &Rc<Self>,
         api: ApiKey,
@@ -78,7 +79,8 @@ impl Shard {
         let ticket = host().random();
         let mut response = self.enqueue(ticket, api, envelope(request, caller), timeout);
         let (shard, connection) = (self.clone(), caller.left_waiting.clone());
-        // A task of its own: the connection polls only its oldest reply, and drops them all when it ends.
+        // Spawn a separate task, because the connection polls only its oldest reply and drops all replies
+        // when it closes.
         Box::pin(begun(async move {
             let mut interval = FORWARD_TIMEOUT_MIN;
             loop {
@@ -94,7 +96,8 @@ impl Shard {
         }))
     }
 
-    /// Has the controller create topics in the caller's name. The caller does not wait for it, so it may disconnect.
+    /// Has the controller create topics under the caller's principal. The caller does not wait for the
+    /// result, so it may disconnect.
     pub(in crate::shard) fn forward_creation(
         self: &Rc<Self>,
         request: &CreateTopicsRequest,
@@ -102,7 +105,7 @@ impl Shard {
         client_id: &[u8],
     ) -> LocalFuture<'static, Result<CreateTopicsResponse, ErrorCode>> {
         let (api, version) = (ApiKey::CreateTopics, CREATE_TOPICS_VERSION);
-        // The controller's quotas go by the client id.
+        // The controller's quotas depend on the client id.
         let Some(frame) = framed(api, version, String::from_utf8_lossy(client_id), request) else {
             return Box::pin(ready(Err(ErrorCode::INVALID_REQUEST)));
         };
@@ -111,7 +114,8 @@ impl Shard {
         Box::pin(async move { decoded(api, version, &response.await?) })
     }
 
-    /// Has the controller change settings in the caller's name. No resource comes twice; each has its outcome, in their order.
+    /// Has the controller alter configs under the caller's principal. The resources must be distinct; the
+    /// outcomes are in their order.
     pub(in crate::shard) fn forward_configs(
         self: &Rc<Self>,
         command: AlterConfigs,
@@ -174,10 +178,10 @@ impl Shard {
     }
 }
 
-/// Clients' requests on their way to the controller. On core 0.
+/// Queues the client requests that are forwarded to the controller. Runs on core 0.
 pub(super) struct Forwarder {
     queue: RequestQueue,
-    /// Ends a request's wait, by its ticket.
+    /// Cancels a waiting request, by its ticket.
     withdrawals: RefCell<BTreeMap<u64, Promise<()>>>,
 }
 
@@ -206,7 +210,8 @@ impl Forwarder {
         self.unwrap_envelope(api, response?)
     }
 
-    /// Kafka: an error of the envelope is the broker's problem, and the client is not told which.
+    /// Extracts the response from an envelope. Kafka: an envelope error is the broker's problem, so the
+    /// client gets only a generic error.
     fn unwrap_envelope(&self, api: ApiKey, response: EnvelopeResponse) -> Result<Bytes, ErrorCode> {
         let code = ErrorCode(response.error_code);
         let advice = match code {
@@ -214,7 +219,7 @@ impl Forwarder {
             ErrorCode::CLUSTER_AUTHORIZATION_FAILED => "; allow this broker CLUSTER_ACTION on the cluster",
             _ => "",
         };
-        self.queue.report(api, &format_args!("the envelope was refused with {code}{advice}"));
+        self.queue.report(api, &format_args!("the envelope was rejected with {code}{advice}"));
         Err(if code == ErrorCode::UNSUPPORTED_VERSION { code } else { ErrorCode::UNKNOWN_SERVER_ERROR })
     }
 
@@ -226,13 +231,13 @@ impl Forwarder {
     }
 }
 
-/// Every controller that can be joined serves these.
+/// Every controller that this broker can join supports these versions.
 const CREATE_TOPICS_VERSION: i16 = 7;
-/// The flexible versions, whose answers have the same form.
+/// The flexible versions of the two APIs, whose responses have the same form.
 const ALTER_CONFIGS_VERSION: i16 = 2;
 const INCREMENTAL_VERSION: i16 = 1;
 
-/// A request as a client would send it, without its length.
+/// Encodes a request as a client would send it, without the length prefix.
 fn framed(key: ApiKey, version: i16, client_id: Cow<'_, str>, request: &impl Message) -> Option<Bytes> {
     let head = RequestHead { key, version, correlation_id: 0, client_id: Some(client_id) };
     Some(head.frame(request).ok()?.slice(LENGTH_BYTES..))
@@ -264,7 +269,8 @@ fn envelope(request_data: Bytes, caller: &Caller) -> EnvelopeRequest {
     EnvelopeRequest { request_data, request_principal, client_host_address }
 }
 
-/// Who asks, whose rights the controller looks at: a version, then the message. A name that is too long for it is nobody's there.
+/// Encodes the principal that the controller authorizes: a version, then the message. A name too long to
+/// encode matches no principal there.
 fn principal(identity: &Identity) -> Bytes {
     const VERSION: i16 = 0;
     let principal = DefaultPrincipalData {

@@ -1,4 +1,5 @@
-//! What a broker makes of its heartbeats: which failures to report, and when it must ask to be fenced.
+//! Tracks the results of broker heartbeats: which failures to log, and when the broker must request to be
+//! fenced.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -12,18 +13,18 @@ pub(super) struct Health {
     /// Why the last heartbeat failed.
     failure: RefCell<Option<String>>,
     applied_offset: Cell<i64>,
-    /// For how long the metadata has stood still while heartbeats were accepted. Time without any controller does
-    /// not count, or all brokers would fence themselves when one is back.
+    /// How long the metadata has not advanced while heartbeats were accepted. Time without any controller
+    /// does not count, or all brokers would fence themselves when one comes back.
     stalled_for: Cell<Duration>,
     stall_lines: LogLimit,
-    /// As the metadata has it; None until this run was first unfenced.
+    /// The fencing state in the metadata; `None` until this run is first unfenced.
     is_fenced: Cell<Option<bool>>,
     fence_lines: LogLimit,
     has_logged_fence: Cell<bool>,
 }
 
 impl Health {
-    /// Returns whether the failure has outlasted an election.
+    /// Records a failed heartbeat. Returns whether the failures have lasted longer than an election.
     pub(super) fn failed(&self, cause: String, metrics: &MembershipMetrics, now_ns: u64) -> bool {
         metrics.heartbeat_failures.add(1);
         match self.failures.failed(now_ns) {
@@ -40,7 +41,8 @@ impl Health {
         self.failure.borrow().clone()
     }
 
-    /// A heartbeat was accepted, `pause` after the last one. `is_delayed`: there may be newer metadata.
+    /// Records a heartbeat that was accepted `pause` after the previous one. `is_delayed` means that there
+    /// may be newer metadata.
     pub(super) fn succeeded(&self, applied_offset: i64, is_delayed: bool, pause: Duration, now_ns: u64) {
         self.failure.take();
         if let Some(lasted) = self.failures.succeeded(now_ns) {
@@ -50,17 +52,18 @@ impl Health {
         self.stalled_for.set(if is_stalled { self.stalled_for.get() + pause } else { Duration::ZERO });
     }
 
-    /// A broker with stale metadata serves stale leaders and ACLs, so it must not count as live.
+    /// Whether to request fencing. A broker with stale metadata serves stale leaders and ACLs, so it must not
+    /// count as live.
     pub(super) fn wants_fence(&self, delay: Option<&str>, session_timeout: Duration, now_ns: u64) -> bool {
         let Some(cause) = delay.filter(|_| self.stalled_for.get() >= session_timeout) else { return false };
         if self.stall_lines.admit(now_ns).is_some() {
             let stalled_for = self.stalled_for.get();
-            tracing::warn!(cause, ?stalled_for, "cannot follow the cluster's metadata; asking to be fenced");
+            tracing::warn!(cause, ?stalled_for, "cannot follow the cluster's metadata; requesting to be fenced");
         }
         true
     }
 
-    /// What the metadata says of this broker while it wants to serve.
+    /// Records the fencing state that the metadata shows while this broker wants to serve.
     pub(super) fn note_fenced(&self, is_fenced: bool, metrics: &MembershipMetrics, now_ns: u64) {
         let before = self.is_fenced.get();
         if before == Some(is_fenced) || (before.is_none() && is_fenced) {
@@ -99,12 +102,12 @@ mod tests {
         for offset in 1..10 {
             health.succeeded(offset, true, SECOND, 0);
         }
-        assert!(!wants_fence(Some("behind")), "it is slow, but makes progress");
+        assert!(!wants_fence(Some("behind")), "the broker is slow but makes progress");
         (0..2).for_each(|_| health.succeeded(9, true, SECOND, 0));
         (0..60).for_each(|_| _ = health.failed("no controller".to_owned(), &MembershipMetrics::default(), 0));
         assert!(!wants_fence(Some("behind")), "an outage of the controllers does not count");
         health.succeeded(9, true, SECOND, 0);
         assert!(wants_fence(Some("behind")));
-        assert!(!wants_fence(None), "it has caught up since");
+        assert!(!wants_fence(None), "the broker has caught up since");
     }
 }

@@ -1,9 +1,9 @@
-//! Leaderships that a broker still holds from before its restart.
+//! Resigns leaderships that a broker still holds from before its restart.
 //!
-//! Followers may have records that their leader lost in a crash. They truncate those only if the leader's
-//! next records have a later leader epoch. Kafka: a 3.x controller accepts a new registration as soon as the
-//! old session has expired, and if it has not fenced the broker by then, leaves it the leader in the same
-//! epoch. No request raises an epoch, but fencing does, and only an unfenced broker can be fenced.
+//! Followers may have records that their leader lost in a crash, and truncate them only if the leader's next
+//! records have a later leader epoch. Kafka: a 3.x controller accepts a new registration as soon as the old
+//! session has expired, and if it has not fenced the broker by then, leaves it as leader in the same epoch.
+//! No request raises the epoch, but fencing does, and only an unfenced broker can be fenced.
 
 use std::rc::Rc;
 
@@ -12,7 +12,7 @@ use crate::controller::ControllerError;
 use crate::shard::Shard;
 
 impl Shard {
-    /// At a start, once the metadata shows this run's registration, and before anything is appended.
+    /// Call at startup, once the metadata shows this run's registration and before anything is appended.
     pub(crate) async fn resign_inherited_leaderships(
         self: &Rc<Self>,
         member: &Member,

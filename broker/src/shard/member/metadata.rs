@@ -1,4 +1,4 @@
-//! Applies the metadata that a member fetches: at its start, and from then on.
+//! Applies the metadata fetched from remote controllers, at startup and while the broker runs.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use crate::controller::observer::{CatchUpError, News, Observer};
 use crate::shard::Shard;
 
 impl Shard {
-    /// At a start: gives every core all that the controllers have committed, and at least the records below
-    /// `offset`. Returns what was applied and the offset after it.
+    /// At startup, applies on every core all that the controllers have committed, and at least the records
+    /// below `offset`. Returns the applied records and the offset after them.
     pub(crate) async fn catch_up(
         self: &Rc<Self>,
         observer: &Observer,
@@ -33,18 +33,19 @@ impl Shard {
         Ok((decided, next_offset))
     }
 
-    /// Applies what the controllers decide, for as long as the broker runs.
+    /// Applies committed metadata for as long as the broker runs.
     pub(crate) async fn follow_metadata(self: Rc<Self>, member: Rc<Member>) {
         let (observer, node_id) = (&member.observer, self.config.node_id);
         let mut has_removed = false;
         while !self.is_closing() {
             let (records, next_offset) = self.records_of(observer.next().await);
-            // Order: a folder is out of the way before a later record wants another one under its name.
+            // Order: a removed partition's directory is moved away before a later record creates another with
+            // the same name.
             for records in records.split_inclusive(|(_, record)| may_end_a_state(record, node_id)) {
                 if has_removed
                     && records.iter().any(|(_, record)| keeps_replica(record, node_id) == Some(true))
                 {
-                    // Order: no catalogue describes the old replica once there may be a new one.
+                    // Order: no catalogue may describe the old replica once a new one can exist.
                     self.checkpoint_all().await;
                     has_removed = false;
                 }
@@ -58,7 +59,7 @@ impl Shard {
         }
     }
 
-    /// The records that take this core's image to the returned offset.
+    /// Returns the records that bring this core's image up to the returned offset.
     fn records_of(&self, news: News) -> (Vec<(i64, MetadataRecord)>, i64) {
         let (to, next_offset) = match news {
             News::Records(records, next_offset) => return (records, next_offset),
@@ -73,7 +74,7 @@ impl Shard {
     }
 }
 
-/// Whether something has to happen before the next record is applied: a replica's removal, or a fencing's log line.
+/// Whether something must happen before the next record is applied: removing a replica, or logging a fencing.
 fn may_end_a_state(record: &MetadataRecord, node_id: i32) -> bool {
     match record {
         MetadataRecord::RemoveTopic(_) => true,
@@ -82,11 +83,11 @@ fn may_end_a_state(record: &MetadataRecord, node_id: i32) -> bool {
     }
 }
 
-/// Of a record that changes a partition's replicas: whether this broker is among them afterwards.
+/// For a record that changes a partition's replicas, returns whether this broker is among them afterwards.
 fn keeps_replica(record: &MetadataRecord, node_id: i32) -> Option<bool> {
     match record {
         MetadataRecord::PartitionChange(it) => it.replicas.as_ref().map(|now| now.contains(&node_id)),
-        // Of an existing partition: it comes from a snapshot.
+        // A Partition record for an existing partition comes from a snapshot.
         MetadataRecord::Partition(it) if it.partition_epoch > 0 => Some(it.replicas.contains(&node_id)),
         _ => None,
     }

@@ -1,5 +1,5 @@
-//! Requests that share a connection to the active controller. They are sent one at a time, in order. Each has one
-//! deadline, which covers queueing, finding the controller, retries and the response.
+//! A queue of requests that share a connection to the active controller. They are sent one at a time, in
+//! order. Each has one deadline, which covers queueing, finding the controller, retries and the response.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -17,9 +17,10 @@ use crate::patience::before;
 use crate::peer::{PeerError, api_versions_request};
 use crate::shard::here;
 
-/// Further requests fail at once.
+/// The queue's capacity. Further requests fail at once.
 const QUEUED_MAX: usize = 2000;
-/// A request on which the connection fails this often is given up: it may be the cause, and it blocks the queue.
+/// A request is abandoned after this many connection failures, because it may be their cause and it blocks
+/// the queue.
 const BROKEN_SENDS_MAX: usize = 3;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
@@ -27,7 +28,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 pub(super) struct RequestQueue {
     channel: Mutex<ControllerChannel>,
     slots: Semaphore,
-    /// Why the latest attempt failed. It is also why the requests behind it time out.
+    /// Why the latest attempt failed, which is also why the requests queued behind it time out.
     last_failure: RefCell<Option<String>>,
     warnings: LogLimit,
 }
@@ -42,8 +43,8 @@ impl RequestQueue {
         }
     }
 
-    /// The active controller's response, or REQUEST_TIMED_OUT. Nothing is sent after the deadline, or after the future
-    /// is dropped. `api` names the request in the log.
+    /// Returns the active controller's response, or REQUEST_TIMED_OUT. Nothing is sent after the deadline or
+    /// after the future is dropped. `api` names the request in log lines.
     pub(super) async fn send<Q: Message, A: Message>(
         &self,
         api: ApiKey,
@@ -63,7 +64,7 @@ impl RequestQueue {
         })
     }
 
-    /// Counts a request that failed or was refused, and logs why.
+    /// Counts a request that failed or was rejected, and logs the cause.
     pub(super) fn report(&self, api: ApiKey, cause: &dyn fmt::Display) {
         here().metrics.controller_request_failures.add(1);
         if let Some(suppressed) = self.warnings.admit(host().now_ns()) {
@@ -77,7 +78,7 @@ impl RequestQueue {
         deadline_ns: u64,
         is_not_controller: impl Fn(&A) -> bool,
     ) -> Option<A> {
-        // Held across retries, so that a client's requests take effect in its order.
+        // The lock is held across retries, so that a client's requests take effect in the order sent.
         let mut channel = self.channel.lock().await;
         let mut broken_sends = 0;
         while broken_sends < BROKEN_SENDS_MAX {
@@ -105,8 +106,8 @@ impl RequestQueue {
     }
 }
 
-/// A request that is written to a stalled controller cannot be taken back, and is carried out whenever that resumes.
-/// So it is only written to one that has just responded.
+/// Checks that the controller responds. A request written to a stalled controller cannot be canceled and is
+/// executed whenever the controller resumes, so requests go only to one that has just responded.
 async fn probe(channel: &mut ControllerChannel) -> Result<(), PeerError> {
     channel.ask::<_, ApiVersionsResponse>(&api_versions_request(), PROBE_TIMEOUT).await.map(drop)
 }

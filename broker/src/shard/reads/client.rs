@@ -1,6 +1,6 @@
-//! What a connection keeps between its fetches.
+//! The state that a connection keeps between its fetches.
 //!
-//! A client without a fetch session names the same partitions again and again, so its last request stays
+//! A client without a fetch session names the same partitions in every request, so its last request stays
 //! subscribed and the next one is compared with it.
 
 use std::cell::{Cell, RefCell};
@@ -13,20 +13,21 @@ use reactor::host;
 use super::Lease;
 use crate::shard::Shard;
 
-/// A client that is still consuming has come back by then.
+/// A client that is still consuming fetches again within this time.
 const UNUSED_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(crate) struct LeftWaiting {
-    /// Of its last fetch outside a session, and when that ended.
+    /// The fetcher of the last fetch outside a session, and when that fetch ended.
     kept: RefCell<Option<(Lease, u64)>>,
     is_gone: Cell<bool>,
-    /// Of the fetch that waits; a connection's responses are worked on one after the other.
+    /// The waker of the waiting fetch. There is at most one, because a connection's responses are processed
+    /// in order.
     fetch: RefCell<Option<Waker>>,
 }
 
 impl LeftWaiting {
-    /// The fetcher for a request that names all of its partitions.
+    /// Returns the fetcher for a full fetch request.
     pub(crate) fn lease(&self, shard: &Rc<Shard>) -> Lease {
         self.kept.take().map_or_else(|| Lease::new(shard), |(lease, _)| lease)
     }
@@ -35,7 +36,8 @@ impl LeftWaiting {
         self.kept.replace(Some((lease, host().now_ns())));
     }
 
-    /// The client sends no more. It chose how long its fetch may wait, so the wait ends here.
+    /// Records that the client has stopped sending, and ends the wait of its fetch, whose length the client
+    /// chose.
     pub(crate) fn client_is_gone(&self) {
         self.is_gone.set(true);
         let fetch = self.fetch.take();
@@ -48,7 +50,7 @@ impl LeftWaiting {
         self.is_gone.get()
     }
 
-    /// Whether the client is gone; if not, the fetch is woken when it is.
+    /// Returns whether the client has disconnected. If not, the fetch is woken when it does.
     pub(super) fn poll_gone(&self, context: &Context<'_>) -> bool {
         let mut fetch = self.fetch.borrow_mut();
         if !fetch.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
@@ -62,7 +64,7 @@ impl LeftWaiting {
         self.kept.take();
     }
 
-    /// Releases them if no fetch has used them for a while.
+    /// Releases the subscriptions if no fetch has used them for a while.
     pub(crate) fn forget_old(&self, now_ns: u64) {
         let is_old = |ended_ns: u64| now_ns.saturating_sub(ended_ns) >= UNUSED_MAX.as_nanos() as u64;
         self.kept.borrow_mut().take_if(|(_, ended_ns)| is_old(*ended_ns));

@@ -1,4 +1,4 @@
-//! One fetch, on the core of its connection: sends changes to the watches, and waits for their reports.
+//! Runs one fetch on the core of its connection: sends changes to the watches and waits for their reports.
 
 use std::future::poll_fn;
 use std::net::IpAddr;
@@ -21,11 +21,11 @@ use crate::shard::Shard;
 pub(crate) struct Fetcher {
     pub(super) id: FetcherId,
     pub(crate) members: Members,
-    /// Under which the members were routed.
+    /// The context in which the partitions were last routed.
     terms: Option<Terms>,
 }
 
-/// Everything on which routes depend. While it stays the same, no partition is authorized or looked up again.
+/// Everything that routes depend on. While it stays the same, no partition is authorized or looked up again.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Terms {
     pub(crate) mode: Mode,
@@ -33,12 +33,12 @@ pub(crate) struct Terms {
     pub(crate) rack: Option<String>,
     pub(crate) principal: Arc<Principal>,
     pub(crate) address: IpAddr,
-    /// Each core counts its own versions.
+    /// Needed because each core counts its own metadata versions.
     pub(crate) core: usize,
     pub(crate) metadata_version: u64,
 }
 
-/// When a fetch has enough.
+/// The byte limits and the deadline that complete a fetch.
 #[derive(Clone, Copy)]
 pub(crate) struct Goal {
     pub(crate) bytes_min: usize,
@@ -60,7 +60,8 @@ impl Fetcher {
         self.members.links.0.iter().enumerate().filter(|(_, link)| link.sequence > 0).map(|(core, _)| core)
     }
 
-    /// Resolves the members that need it, or all. Returns whether the caller may know of any of those.
+    /// Resolves the partitions that need it, or all of them. Returns whether any of those is visible to the
+    /// caller.
     pub(crate) fn route(
         &mut self,
         terms: Terms,
@@ -73,7 +74,8 @@ impl Fetcher {
         self.members.route(mode, is_outdated, resolve)
     }
 
-    /// Reads until there is enough for a response, or the wait ends. Returns the CPU time of the watches.
+    /// Reads until there is enough for a response or the wait ends. Returns the CPU time that the watches
+    /// used.
     pub(crate) async fn read(
         &mut self,
         shard: &Rc<Shard>,
@@ -85,7 +87,7 @@ impl Fetcher {
         let is_follower = self.terms.as_ref().is_some_and(|terms| terms.mode.follower.is_some());
         let began_ns = host().now_ns();
         let mut fetch = Fetch { fetcher: self, shard, inbox, goal, is_follower, began_ns, spent_ns: 0 };
-        // A follower's fetch counts for its idle partitions too, so every core has to hear of it.
+        // A follower's fetch also counts for its idle partitions, so every core must be notified.
         fetch.begin(is_new || is_follower || goal.bytes_min == 0 || goal.deadline_ns <= began_ns);
         let mut is_over = false;
         loop {
@@ -146,7 +148,8 @@ impl Fetch<'_> {
         send_command(self.shard, core, self.fetcher.id, Command::Read(command));
     }
 
-    /// A response without records must not miss a push that is on its way. False: no core was skipped.
+    /// Reads from the cores that this fetch skipped, so that an empty response does not miss a push in
+    /// flight. Returns false if none was skipped.
     fn read_skipped(&mut self) -> bool {
         let mut is_any = false;
         for core in 0..self.shard.cores {
@@ -170,7 +173,7 @@ impl Fetch<'_> {
         .await;
     }
 
-    /// Waits for a push. False if the fetch has to end instead.
+    /// Waits for a push. Returns false if the fetch has to end instead.
     async fn wait(&mut self, client: &LeftWaiting, timer: &Timer) -> bool {
         if host().now_ns() >= self.goal.deadline_ns {
             return false;
@@ -203,7 +206,7 @@ impl Fetch<'_> {
         let (state, is_fresh) = match report.kind {
             ReportKind::Reply { is_idle: true } => (LinkState::Idle, true),
             ReportKind::Reply { is_idle: false } => (LinkState::Pending, true),
-            // What was read before the fetch began may be older than what the client already knows.
+            // Data read before this fetch started may be older than what the client already knows.
             ReportKind::Push { read_at_ns } => {
                 (LinkState::Pending, link.is_fresh || read_at_ns > self.began_ns)
             }

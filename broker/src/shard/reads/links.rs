@@ -1,9 +1,9 @@
-//! What a fetcher knows of its watch on each core, and the changes that it has yet to send there.
+//! A fetcher's view of its watch on each core, and the changes that it has yet to send there.
 
 use super::messages::{Changes, Read, Slot};
 use crate::shard::placement::owner;
 
-/// Indexed by core.
+/// One link per core, indexed by core.
 #[derive(Debug)]
 pub(super) struct Links(pub(super) Vec<Link>);
 
@@ -11,27 +11,27 @@ pub(super) struct Links(pub(super) Vec<Link>);
 pub(super) struct Link {
     pub(super) changes: Changes,
     pub(super) partitions: usize,
-    /// The sum of its partitions' limits.
+    /// The sum of the byte limits of the link's partitions.
     pub(super) bytes_wanted: u64,
-    /// Of the last command; 0 while there is no watch.
+    /// The sequence number of the last command; 0 while there is no watch.
     pub(super) sequence: u64,
-    /// The budget of the last command.
+    /// The byte budget of the last command.
     pub(super) bytes_max: usize,
     pub(super) state: LinkState,
-    /// The core has read its partitions since the current fetch began.
+    /// The core has read its partitions since the current fetch started.
     pub(super) is_fresh: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum LinkState {
-    /// The watch may have pending partitions, and sends nothing before the next command.
+    /// The watch may have pending partitions, and sends nothing until the next command.
     #[default]
     Pending,
-    /// As `Pending`, but it pushes the next change.
+    /// Like `Pending`, but the watch pushes the next change.
     Armed,
-    /// It has nothing pending and pushes the next change, so a fetch need not send it anything.
+    /// The watch has nothing pending and pushes the next change, so a fetch need not send it a command.
     Idle,
-    /// Its reply is due.
+    /// The watch's reply to a read command is outstanding.
     Reading,
 }
 
@@ -40,7 +40,7 @@ impl Links {
         Self((0..cores).map(|_| Link::default()).collect())
     }
 
-    /// Replaces what is read for a slot.
+    /// Replaces the read of a slot.
     pub(super) fn replace(&mut self, slot: Slot, before: Option<Read>, now: Option<Read>, order: u64) {
         if before == now {
             return;
@@ -61,20 +61,21 @@ impl Links {
         }
     }
 
-    /// Goes with the link's next command, and is no reason for one.
+    /// Queues a slot's new position. It is sent with the link's next command but does not trigger one.
     pub(super) fn reorder(&mut self, slot: Slot, read: Option<&Read>, order: u64) {
         if let Some(read) = read {
             self.of(read).changes.orders.push((slot, order));
         }
     }
 
-    /// Every partition is about to get a new position.
+    /// Drops the queued positions, because every partition is about to get a new one.
     pub(super) fn clear_orders(&mut self) {
         self.0.iter_mut().for_each(|link| link.changes.orders.clear());
     }
 
-    /// A core's budget for a response of `bytes_max`. If each core read a whole response, disks would be read
-    /// again and again for what did not fit. As long as that is little, responses are as full as they can be.
+    /// Returns a core's share of a response of `bytes_max`. If every core read a full response, data that did
+    /// not fit would be read from disk repeatedly. Small budgets are not divided, so that responses are as
+    /// full as possible.
     pub(super) fn share(&self, core: usize, bytes_max: usize) -> usize {
         share(bytes_max, self.0[core].bytes_wanted, self.0.iter().map(|link| link.bytes_wanted).sum())
     }
@@ -90,10 +91,10 @@ fn share(bytes_max: usize, wanted: u64, all: u64) -> usize {
         return bytes_max;
     }
     let share = bytes_max as u128 * u128::from(wanted) / u128::from(all);
-    usize::try_from(share).expect("a part of it").max(SHARE_MIN).min(bytes_max)
+    usize::try_from(share).expect("a share is at most bytes_max").max(SHARE_MIN).min(bytes_max)
 }
 
-/// One large read.
+/// The smallest share: one large disk read.
 const SHARE_MIN: usize = 1 << 20;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! One pass over some partitions of a core, within a budget of bytes. Disk reads run concurrently.
+//! One read pass over some partitions of a core, within a byte budget. Disk reads run concurrently.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -10,7 +10,8 @@ use super::messages::Slot;
 use crate::partition::read::{Ask, Found, Outcome};
 use crate::partition::subscribers::Subscription;
 
-/// Of one fetch on one core: each holds memory for what it reads, however little is asked for.
+/// The maximum number of concurrent disk reads of one fetch on one core. Each holds a buffer, however little
+/// was requested.
 pub(super) const READS_MAX: usize = 16;
 
 pub(super) struct Look {
@@ -18,12 +19,12 @@ pub(super) struct Look {
     running: Vec<Running>,
     bytes_max: usize,
     bytes_left: usize,
-    /// A budget of 0 looks untouched whatever was read.
+    /// Needed because a budget of 0 appears unused no matter what was read.
     has_records: bool,
 }
 
 struct Running {
-    /// Its index in [`Look::found`].
+    /// The read's index in [`ReadPass::results`].
     at: usize,
     reserved: usize,
     reading: LocalFuture<'static, Found>,
@@ -39,7 +40,8 @@ impl Look {
         self.found.push((slot, Found::refused(error)));
     }
 
-    /// Starts a read, and never waits. The first partition with records returns its first batch whole.
+    /// Starts a read without waiting for it. The first partition with records returns its entire first batch,
+    /// even above the limit.
     pub(super) async fn read(
         &mut self,
         slot: Slot,
@@ -50,7 +52,8 @@ impl Look {
         let (partition, limit) =
             (subscription.partition(), bytes_max.map(|bytes| bytes.min(self.bytes_left)));
         let outcome = partition.read(ask, limit, self.is_first());
-        // Order: after the read, which may move the high watermark and reports that, and before any wait.
+        // Order: arm after the read, which may advance the high watermark and reports that itself, and before
+        // any await.
         subscription.arm();
         let found = match outcome {
             Outcome::Now(found) => found,
@@ -71,7 +74,7 @@ impl Look {
         self.found.push((slot, found));
     }
 
-    /// Whether the next read may exceed its limit by returning one whole batch.
+    /// Whether the next read may exceed its limit in order to return one complete batch.
     fn is_first(&self) -> bool {
         self.bytes_left == self.bytes_max && !self.has_records
     }
@@ -93,7 +96,7 @@ impl Look {
         .await;
     }
 
-    /// The results, in the order of the calls.
+    /// Waits for all reads and returns their results in call order.
     pub(super) async fn finish(mut self) -> Vec<(Slot, Found)> {
         self.until_fewer_than(1).await;
         self.found

@@ -1,6 +1,7 @@
-//! A fetcher's partitions: what the client wants of each, what was last found, and what it was told.
+//! A fetcher's partitions, each with what the client requested, the latest result and what was last sent to
+//! the client.
 //!
-//! An incremental fetch touches only the members on the `changed` list. Nothing here does I/O.
+//! An incremental fetch touches only the partitions on the `changed` list. Nothing here does I/O.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use super::messages::{Read, Slot};
 use crate::partition::read::{Ask, Found, keep};
 use crate::shard::PartitionId;
 
-/// A topic as the client calls it: by name to version 12, by id from 13.
+/// A topic as the client identifies it: by name up to Fetch version 12, by id from version 13.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum TopicRef {
     Name(Arc<str>),
@@ -46,66 +47,68 @@ pub(crate) struct Key {
     pub(crate) partition: i32,
 }
 
-/// Where a partition is read, as far as the metadata and the caller's rights decide it.
+/// Where a partition is read, as determined by the metadata and the caller's permissions.
 #[derive(Clone, Copy)]
 pub(crate) struct Route {
     pub(crate) id: PartitionId,
-    /// Another broker whose replica is nearer to the client; -1 for none.
+    /// The preferred read replica, if another broker is closer to the client; otherwise -1.
     pub(crate) near: i32,
 }
 
 /// Why a partition is not read.
 #[derive(Clone, Copy)]
 pub(crate) enum Refusal {
-    /// It is unknown, or the caller may not read it.
+    /// The partition is unknown, or the caller may not read it.
     Hidden(ErrorCode),
     /// The request's version cannot read from a follower.
     NotLeader,
 }
 
-/// What a request says for all of its partitions.
+/// The options of a request that apply to all its partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Mode {
     pub(crate) committed: bool,
-    /// A broker with a replica, and the epoch of its registration.
+    /// For a follower fetch, the follower's broker id and broker epoch.
     pub(crate) follower: Option<(i32, i64)>,
-    /// Kafka: with a negative `max_bytes` the first partition is refused, and the rest go on with 0.
+    /// Kafka: with a negative `max_bytes`, the first partition is rejected and the rest are read with a limit
+    /// of 0.
     pub(crate) refuses_first: bool,
 }
 
-/// High watermark and log start offset when the client was told nothing that it could rely on.
+/// The high watermark and log start offset when the client has received no valid values.
 const UNTOLD: [i64; 2] = [-1; 2];
-/// Room for partitions that are unknown or forbidden, in a fetcher that outlives its request.
+/// The allowance for unknown or unauthorized partitions in a fetcher that outlives its request.
 const SPARE_SLOTS_MAX: usize = 1024;
 
 #[derive(Debug)]
 struct Member {
     key: Key,
     wanted: FetchPartition,
-    /// Its position in the order of service.
+    /// The partition's position in the serving order.
     order: u64,
-    /// What its watch reads. None: it is new or refused, and on the `changed` list.
+    /// What the partition's watch reads. `None` if the partition is new or rejected; it is then on the
+    /// `changed` list.
     read: Option<Read>,
-    /// The latest result. It has records only during a fetch.
+    /// The latest result. It holds records only during a fetch.
     found: Found,
     told: [i64; 2],
-    /// Its topic id stood for a topic at some time in the session.
+    /// The topic id has resolved to a topic at some time in this session.
     was_known: bool,
     is_changed: bool,
 }
 
 #[derive(Debug)]
 pub(crate) struct Members {
-    /// Indexed by slot, including the free ones.
+    /// Indexed by slot, including free slots.
     members: Vec<Member>,
     free: Vec<Slot>,
     slots: HashMap<Key, Slot>,
-    /// Those that the request named or a watch reported, and those that are refused.
+    /// The partitions that the request named, that a watch reported or that are rejected.
     changed: Vec<Slot>,
     /// The partitions of the response, in order.
     response: Vec<Slot>,
     next_order: u64,
-    /// The most members that were readable at one time.
+    /// The highest number of partitions that were readable at one time.
     readable_peak: usize,
     pub(super) links: Links,
 }
@@ -125,18 +128,19 @@ impl Members {
         self.slots.is_empty()
     }
 
-    /// Whether it holds too much memory to be kept. Slots are never given back, and anybody can name
-    /// partitions that do not exist. A request that replaces all members needs two slots for each.
+    /// Whether the set uses too much memory to be kept. Slots are never freed, and any client can name
+    /// partitions that do not exist. A request that replaces all partitions needs two slots for each.
     pub(crate) fn is_oversized(&self) -> bool {
         self.members.len() > 2 * self.readable_peak + SPARE_SLOTS_MAX
     }
 
-    /// The members that the current fetch has touched so far.
+    /// The number of partitions that the current fetch has touched so far.
     pub(super) fn changed_len(&self) -> usize {
         self.changed.len()
     }
 
-    /// Takes in a full request. Kafka: a partition named twice has the first position and the last values.
+    /// Applies a full fetch request. Kafka: a partition that is named twice keeps its first position and its
+    /// last values.
     pub(crate) fn replace_all(&mut self, request: &FetchRequestView<'_>) {
         let first_order = self.next_order;
         self.response.clear();
@@ -158,13 +162,13 @@ impl Members {
         if self.response.len() < self.len() {
             let mut unnamed: Vec<_> = self.slots.values().copied().collect();
             unnamed.retain(|slot| self.members[*slot as usize].order < first_order);
-            // The map's order is random, and a simulated run must repeat.
+            // Sort, because the map's order is random and simulated runs must be repeatable.
             unnamed.sort_unstable();
             self.remove(unnamed);
         }
     }
 
-    /// Takes in an incremental request.
+    /// Applies an incremental fetch request.
     pub(crate) fn update(&mut self, request: &FetchRequestView<'_>) {
         for topic in request.topics() {
             let mut key = Key { topic: TopicRef::of(topic.key), partition: 0 };
@@ -250,8 +254,8 @@ impl Members {
         self.links.reorder(slot, member.read.as_ref(), member.order);
     }
 
-    /// Queues for the watches what the request changed. `resolve` is called for new and refused members, or
-    /// for all if `is_outdated`. Returns whether it found any that the caller may know of.
+    /// Queues the request's changes for the watches. `resolve` is called for new and rejected partitions, or
+    /// for all if `is_outdated`. Returns whether any of them is visible to the caller.
     pub(super) fn route(
         &mut self,
         mode: Mode,
@@ -275,7 +279,8 @@ impl Members {
         is_any_visible
     }
 
-    /// A fetch may wait for as long as its client likes: it must not get records after its right was revoked.
+    /// Rejects the partitions that the caller may no longer read. A fetch can wait as long as its client
+    /// likes, and must not get records after its permission is revoked.
     pub(crate) fn withhold_revoked(&mut self, mut may_read: impl FnMut(&TopicRef) -> bool) {
         self.mark_all_changed();
         for &slot in &self.changed {
@@ -294,8 +299,8 @@ impl Members {
         }
     }
 
-    /// Each core kept to the limits on its own: together they may have read more than the response may hold,
-    /// and only one batch may be larger than its partition's limit.
+    /// Trims the results to the response's limit. Each core applied the limits separately, so together they
+    /// may have read too much, and only one batch may exceed its partition's limit.
     pub(super) fn keep_within(&mut self, bytes_max: usize) {
         self.sort_changed();
         let (mut left, mut any) = (bytes_max, false);
@@ -311,19 +316,20 @@ impl Members {
         }
     }
 
-    /// Kafka: a client that reads old records does not wait, whatever its `min_bytes`.
+    /// Whether the fetch can complete. Kafka: a client that reads old records does not wait, whatever its
+    /// `min_bytes`.
     pub(super) fn has_enough(&self, bytes_min: usize) -> bool {
         self.is_empty()
             || self.bytes() >= bytes_min
             || self.changed().any(|it| it.found.is_cut || it.found.is_urgent())
     }
 
-    /// Record bytes that the current fetch has found.
+    /// The record bytes that the current fetch has found.
     pub(crate) fn bytes(&self) -> usize {
         self.changed().map(|member| member.found.bytes).sum()
     }
 
-    /// The same by partition.
+    /// The record bytes that the current fetch has found, by partition.
     pub(crate) fn bytes_by_partition(&self) -> impl Iterator<Item = (PartitionId, usize)> {
         self.changed().filter_map(|member| Some((member.read?.id, member.found.bytes)))
     }
@@ -332,14 +338,16 @@ impl Members {
         self.changed.iter().map(|slot| &self.members[*slot as usize])
     }
 
-    /// The response to the full request opens a session. Kafka: that does not change the order.
+    /// Marks the response to a full request as the start of a session. Kafka: this does not change the
+    /// serving order.
     pub(crate) fn begin_session(&mut self) {
         for &slot in &self.response {
             self.members[slot as usize].tell();
         }
     }
 
-    /// Makes the response an incremental one. Partitions that get records go to the back of the order.
+    /// Selects the partitions of an incremental response. Those that get records move to the back of the
+    /// serving order.
     pub(crate) fn select_news(&mut self) {
         self.sort_changed();
         self.response.clear();
@@ -361,13 +369,14 @@ impl Members {
         self.response.iter().map(|slot| &self.members[*slot as usize].key)
     }
 
-    /// One of them with its result, whose records the caller may take.
+    /// Returns one partition of the response with its result, whose records the caller may take.
     pub(crate) fn response_at(&mut self, at: usize) -> (&Key, &mut Found) {
         let member = &mut self.members[self.response[at] as usize];
         (&member.key, &mut member.found)
     }
 
-    /// Ends a fetch and drops its records. Unless they `were_told`, its results count for the next one too.
+    /// Ends a fetch and drops its records. Unless the results `were_sent`, they also count for the next
+    /// fetch.
     pub(crate) fn end_fetch(&mut self, were_told: bool) {
         self.changed.retain(|slot| {
             let member = &mut self.members[*slot as usize];
@@ -415,14 +424,14 @@ impl Member {
         self.found.bytes > 0 || self.found.preferred >= 0
     }
 
-    /// Whether an incremental response must include it; remembers that it did.
+    /// Returns whether an incremental response must include this partition, and marks its state as sent.
     fn tell(&mut self) -> bool {
         let (now, error) = ([self.found.high_watermark, self.found.log_start_offset], self.found.error);
         let must = self.found.bytes > 0 || self.found.is_urgent() || self.told != now;
-        // An error is repeated until it is over, and then its end is reported too.
+        // An error is repeated until it clears, and then the recovery is reported too.
         self.told = if error.is_err() { UNTOLD } else { now };
         if error == ErrorCode::UNKNOWN_TOPIC_ID && self.was_known {
-            // Kafka: within a session the topic's name is still known.
+            // Kafka: within a session, the topic's name is still known.
             self.found.error = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
         }
         self.was_known |= error != ErrorCode::UNKNOWN_TOPIC_ID;

@@ -1,8 +1,8 @@
-//! What a fetcher and its watches send each other.
+//! The messages between a fetcher and its watches.
 //!
 //! A watch replies to each [`Command::Read`] at once. While it is armed, it pushes one more report at the
-//! next change of any of its partitions. Every report has all partitions that are pending: those that may
-//! have more for the client without a further change, such as unread records or an error.
+//! next change of any of its partitions. Every report includes all pending partitions: those that may have
+//! more for the client without a further change, such as unread records or an error.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -11,14 +11,14 @@ use std::task::{Context, Poll, Waker};
 use crate::partition::read::{Ask, Found};
 use crate::shard::PartitionId;
 
-/// Unique in the process.
+/// A fetcher's id, unique in the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FetcherId {
     pub(crate) core: usize,
     pub(crate) number: u64,
 }
 
-/// Names a partition within its fetcher.
+/// Identifies a partition within its fetcher.
 pub(super) type Slot = u32;
 
 /// One partition to read.
@@ -26,13 +26,13 @@ pub(super) type Slot = u32;
 pub(super) struct Read {
     pub(super) id: PartitionId,
     pub(super) ask: Ask,
-    /// None: the limit is negative, which is an error if there is something to read.
+    /// `None` if the limit is negative, which is an error if there is something to read.
     pub(super) bytes_max: Option<usize>,
 }
 
 pub(super) enum Command {
     Read(ReadCommand),
-    /// The last report was not enough for the fetch.
+    /// Requests a push at the next change, because the last report was not enough for the fetch.
     Arm {
         sequence: u64,
     },
@@ -40,22 +40,23 @@ pub(super) enum Command {
 }
 
 pub(super) struct ReadCommand {
-    /// Reports repeat it; those to an earlier command are ignored.
+    /// Echoed in reports, so that reports for an earlier command can be ignored.
     pub(super) sequence: u64,
     pub(super) reply_to: usize,
     pub(super) changes: Changes,
-    /// This core's share of the response.
+    /// This core's share of the response size.
     pub(super) bytes_max: usize,
-    /// Later pushes read nothing: reading for a follower counts as a fetch of that follower.
+    /// Pushes after this time read nothing, because reading for a follower counts as a fetch by that
+    /// follower.
     pub(super) expires_ns: u64,
 }
 
-/// Changes of a watch's partitions, applied in the order of the fields.
+/// Changes to a watch's partitions, applied in field order.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    /// New positions in the order of service.
+    /// New positions in the serving order.
     pub(super) orders: Vec<(Slot, u64)>,
-    /// What to read and its position; None removes the partition.
+    /// The read and the position for each changed slot; `None` removes the partition.
     pub(super) reads: Vec<(Slot, Option<(Read, u64)>)>,
 }
 
@@ -63,9 +64,9 @@ pub(super) struct Report {
     pub(super) core: usize,
     pub(super) sequence: u64,
     pub(super) kind: ReportKind,
-    /// None: something changed, and has to be read with a new command.
+    /// `None` if something changed but has to be read with a new command.
     pub(super) found: Option<Vec<(Slot, Found)>>,
-    /// CPU time for request quotas; 0 if none are set.
+    /// The CPU time for request quotas; 0 if no quotas are set.
     pub(super) spent_ns: u64,
 }
 
@@ -80,7 +81,7 @@ pub(super) enum ReportKind {
     },
 }
 
-/// Messages for one task of this core.
+/// A message queue for one task on this core.
 pub(super) struct Queue<T> {
     messages: RefCell<VecDeque<T>>,
     waker: RefCell<Option<Waker>>,

@@ -1,5 +1,5 @@
-//! A fetcher's partitions on the core that owns them. One task serves its commands and visits only the
-//! partitions that a command or a notification names, and those that are still pending.
+//! A watch holds a fetcher's partitions on the core that owns them. One task serves its commands, and visits
+//! only the partitions that a command or a notification names and those that are still pending.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -26,11 +26,11 @@ struct Watch {
     id: FetcherId,
     watched: HashMap<Slot, Watched, FixedState>,
     ready: Rc<ReadyList>,
-    /// To be visited, with their positions in the order of service.
+    /// The slots to visit, with their positions in the serving order.
     pending: Vec<(u64, Slot)>,
-    /// Scratch space for slots that were named since the last visit.
+    /// Scratch space for the slots that were named since the last visit.
     named: Vec<Slot>,
-    /// The last one, without its changes.
+    /// The last read command, without its changes.
     command: ReadCommand,
     is_armed: bool,
 }
@@ -38,7 +38,7 @@ struct Watch {
 struct Watched {
     read: Read,
     order: u64,
-    /// None before the first visit, and while the partition is not served here.
+    /// `None` before the first visit, and while the partition is not served here.
     subscription: Option<Subscription>,
 }
 
@@ -65,7 +65,7 @@ pub(super) async fn run(shard: Rc<Shard>, id: FetcherId, commands: Rc<Queue<Comm
 impl Watch {
     async fn reply(&mut self, mut command: ReadCommand) {
         self.apply(std::mem::take(&mut command.changes));
-        // Order: after the changes. This fetch proves nothing about a position that it replaces.
+        // Order: after the changes, because this fetch proves nothing about a position that it replaces.
         self.ready.fetched_ms.set(now_ms());
         self.command = command;
         let (found, spent_ns) = self.visit().await;
@@ -78,7 +78,8 @@ impl Watch {
         self.report(ReportKind::Reply { is_idle: self.is_armed }, Some(found), spent_ns);
     }
 
-    /// Its partitions stay pending until the next reply: a push is discarded if its fetch has ended.
+    /// Pushes a report. Its partitions stay pending until the next reply, because a push is discarded if its
+    /// fetch has ended.
     async fn push(&mut self) {
         self.is_armed = false;
         let read_at_ns = host().now_ns();
@@ -113,7 +114,7 @@ impl Watch {
         }
     }
 
-    /// Reads what is pending or ready. Also returns the CPU time that it took, if quotas need it.
+    /// Reads the pending and ready partitions. Also returns the CPU time used, if quotas need it.
     async fn visit(&mut self) -> (Vec<(Slot, Found)>, u64) {
         self.ready.drain_into(&mut self.named);
         self.named.extend(self.pending.drain(..).map(|(_, slot)| slot));
@@ -139,7 +140,8 @@ impl Watch {
         if found.iter().any(|(_, it)| it.bytes > 0) || !found.iter().any(|(_, it)| it.is_cut) {
             return found;
         }
-        // The partitions in front turned out to be empty, so an oversized batch behind them may go first.
+        // The partitions in front turned out to be empty, so read again serially to let an oversized batch
+        // behind them go first.
         self.read(1).await
     }
 
@@ -163,7 +165,7 @@ impl Watch {
 }
 
 impl Watched {
-    /// Subscribes unless it has; the partition may have been removed or replaced since the last visit.
+    /// Subscribes to the partition if necessary. It may have been removed or replaced since the last visit.
     fn subscribe(
         &mut self,
         shard: &Shard,
@@ -180,7 +182,7 @@ impl Watched {
     /// Whether the result stays the same until the next notification, so that fetches can skip the partition.
     fn settle(&self, found: &Found) -> bool {
         let (ask, Some(subscription)) = (&self.read.ask, &self.subscription) else { return false };
-        // A nearer replica becomes eligible without a notification.
+        // Stay pending if there is a preferred replica, which can become eligible without a notification.
         if found.bytes > 0 || found.is_urgent() || ask.offset < found.end_for(ask) || ask.near >= 0 {
             return false;
         }

@@ -1,4 +1,4 @@
-//! Partitions that do not take markers, and the log lines about them.
+//! Tracks and logs the partitions to which transaction markers cannot be written.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use crate::peer::PeerError;
 use crate::shard::PartitionId;
 use crate::shard::brokers::BrokerError;
 
-/// Why a marker does not count as written.
+/// Why a transaction marker does not count as written.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum MarkerFailure {
     #[error("{}", .0.name())]
@@ -22,12 +22,12 @@ pub(super) enum MarkerFailure {
     Unanswered(BrokerError),
 }
 
-/// What one core knows of failing markers.
+/// One core's record of failing transaction markers.
 #[derive(Default)]
 pub(in crate::shard) struct MarkerHealth {
     /// Partitions whose last marker from this core's coordinators failed.
     failing: RefCell<BTreeMap<PartitionId, Failing>>,
-    /// A broker that is down fails in many partitions at once.
+    /// Rate limited because a broker that is down fails for many partitions at once.
     failure_log: LogLimit,
     given_up_log: LogLimit,
     refusal_log: LogLimit,
@@ -41,7 +41,7 @@ struct Failing {
 }
 
 impl MarkerHealth {
-    /// Whether a marker for it is likely to occupy a connection until the deadline.
+    /// Whether a marker for this partition is likely to occupy a connection until the deadline.
     pub(super) fn is_slow(&self, id: PartitionId) -> bool {
         self.failing.borrow().get(&id).is_some_and(|it| it.is_slow)
     }
@@ -85,7 +85,7 @@ impl MarkerHealth {
         }
     }
 
-    /// A partition of this core refused a marker, whoever sent it.
+    /// Logs that a partition of this core rejected a marker, from any coordinator.
     pub(super) fn refused(&self, topic: &str, partition: i32, marker: &Marker, error: ErrorCode) {
         if let Some(suppressed) = self.refusal_log.admit(host().now_ns()) {
             tracing::warn!(
@@ -96,7 +96,7 @@ impl MarkerHealth {
                 coordinator_epoch = marker.coordinator_epoch,
                 error = error.name(),
                 suppressed,
-                "refused a transaction marker"
+                "rejected a transaction marker"
             );
         }
     }

@@ -1,7 +1,8 @@
-//! Delivers the markers of decided transactions to their partitions, and tells the coordinator when all are written.
+//! Delivers the transaction markers of committed or aborted transactions to their partitions, and notifies
+//! the coordinator when all are written.
 //!
-//! Each destination has a task of its own, and partitions that have let a marker time out are sent to apart from the
-//! others. So a partition in trouble delays only the transactions that wrote to it.
+//! Each destination has its own task, and partitions on which a marker has timed out use separate
+//! connections. So a failing partition delays only the transactions that wrote to it.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -24,12 +25,13 @@ use crate::shard::{PartitionId, Shard};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_millis(800);
-/// Transactions that a coordinator hears of at once: what it then writes is one batch.
+/// The maximum number of transactions reported to the coordinator at once; it writes them as one batch.
 const ENDED_MAX: usize = 500;
-/// transaction.version in which each transaction has an epoch of its own.
+/// The `transaction.version` in which each transaction has its own producer epoch.
 const RAISES_EPOCH: i8 = 2;
 
-/// Sends markers for one coordinator until that drops its state. It then finds them in its log again.
+/// Sends markers for one coordinator until the coordinator drops its state. After reloading, it finds the
+/// unfinished transactions in its log.
 #[derive(Clone)]
 struct Sender {
     shard: Rc<Shard>,
@@ -37,7 +39,7 @@ struct Sender {
     generation: u64,
 }
 
-/// A decided transaction.
+/// A committed or aborted transaction whose markers are being written.
 struct Ending {
     ended: Ended,
     unwritten: Cell<usize>,
@@ -53,18 +55,18 @@ struct Delivery {
 
 type Outcome = Result<(), MarkerFailure>;
 
-/// Runs until the coordinator is closed.
+/// Sends a coordinator's markers until the coordinator is closed.
 pub(super) async fn write_markers(shard: Rc<Shard>, coordinator: Rc<Coordinator<Transactions>>) {
     loop {
         match coordinator.ask_without_deadline(Box::new(Command::NextMarkers)).await {
-            // Sent now, they would carry the next leader's epoch, and no partition would fence them.
+            // Markers sent now would carry the next leader's epoch, and no partition would fence them.
             _ if coordinator.is_closed() => return,
             Ok(Reply::NextMarkers(due)) => {
                 let generation = coordinator.generation();
                 Sender { shard: shard.clone(), coordinator: coordinator.clone(), generation }.begin(due);
             }
-            Ok(other) => unreachable!("markers were asked for, the answer is {other:?}"),
-            // It is reloading its log.
+            Ok(other) => unreachable!("unexpected reply to NextMarkers: {other:?}"),
+            // The coordinator is reloading its log.
             Err(_) => host().sleep(BACKOFF_MIN).await,
         }
     }
@@ -79,7 +81,8 @@ impl Sender {
             let transaction = Rc::new(Ending { ended, unwritten: Cell::new(0) });
             for (topic, indexes) in partitions {
                 let topic = Rc::<str>::from(topic);
-                // Only a deleted topic needs no marker; a partition without a leader is waited for.
+                // Only a deleted topic needs no marker; the marker for a partition without a leader is
+                // retried.
                 for id in indexes.into_iter().filter_map(|index| self.shard.partition_id(&topic, index).ok())
                 {
                     transaction.unwritten.set(transaction.unwritten.get() + 1);
@@ -103,7 +106,7 @@ impl Sender {
         if self.shard.marker_health.is_slow(id) { Lane::SlowMarkers } else { Lane::Markers }
     }
 
-    /// `backoff`: how long those that fail wait before the next attempt.
+    /// Spawns one delivery task per destination. Failed deliveries are retried after `backoff`.
     fn dispatch(&self, deliveries: Vec<Delivery>, backoff: Duration) {
         let coordinator_epoch = self.coordinator.leader_epoch();
         let mut by_destination: BTreeMap<(Option<i32>, Lane), Vec<Delivery>> = BTreeMap::new();
@@ -119,7 +122,7 @@ impl Sender {
 
     async fn deliver(self, broker: Option<i32>, lane: Lane, deliveries: Vec<Delivery>, backoff: Duration) {
         let outcomes = match broker {
-            // Some KiB, which markers that stay here would carry around.
+            // Boxed because the future takes several KiB, which local markers would otherwise carry too.
             Some(broker) => Box::pin(self.send(broker, lane, &deliveries)).await,
             None => self.write_here(&deliveries).await,
         };
@@ -151,14 +154,15 @@ impl Sender {
         written.into_iter().map(|written| Some(written.map_err(MarkerFailure::Refused))).collect()
     }
 
-    /// `None` for those that were not sent.
+    /// Sends markers to another broker with WriteTxnMarkers. The outcome is `None` for those that were not
+    /// sent.
     async fn send(&self, broker: i32, lane: Lane, deliveries: &[Delivery]) -> Vec<Option<Outcome>> {
         let unanswered = |error| Some(Err(MarkerFailure::Unanswered(error)));
         let turn = match self.shard.turn_at(broker, lane).await {
             Ok(turn) => turn,
             Err(error) => return vec![unanswered(error); deliveries.len()],
         };
-        // A partition that turned out to be slow meanwhile must not take this connection, too.
+        // A partition that turned out to be slow meanwhile must not occupy this lane's connection too.
         let is_sent: Vec<bool> =
             deliveries.iter().map(|it| self.is_current() && self.lane_of(it.id) <= lane).collect();
         let request = request(deliveries.iter().zip(&is_sent).filter(|(_, is)| **is).map(|(it, _)| it));
@@ -179,7 +183,7 @@ impl Sender {
         deliveries.iter().zip(is_sent).map(|(it, is_sent)| is_sent.then(|| outcome(it)).flatten()).collect()
     }
 
-    /// Whether nothing more is to be done for a marker.
+    /// Records a marker's outcome. Returns whether the marker needs no retry.
     fn is_settled(&self, delivery: &Delivery, outcome: Outcome) -> bool {
         let Delivery { transaction, topic, id, .. } = delivery;
         let health = &self.shard.marker_health;
@@ -188,8 +192,9 @@ impl Sender {
             health.succeeded(*id, topic);
             return true;
         };
-        // The partition knows a newer epoch of the producer and will never take the marker. Any other error is
-        // retried, TRANSACTION_COORDINATOR_FENCED too: a coordinator that was really replaced is closed.
+        // The partition knows a newer epoch of the producer and will never accept the marker. Any other error
+        // is retried, even TRANSACTION_COORDINATOR_FENCED, because a coordinator that was really replaced
+        // gets closed.
         if matches!(failure, MarkerFailure::Refused(ErrorCode::INVALID_PRODUCER_EPOCH)) {
             health.gave_up(*id, topic, &transaction.ended);
             return true;
@@ -199,7 +204,8 @@ impl Sender {
         false
     }
 
-    /// Says that every partition has its marker. Without room on its disk a coordinator takes nothing; it is told again.
+    /// Reports to the coordinator that all markers of these transactions are written. Retries while the
+    /// coordinator rejects commands because its disk is full.
     fn complete(&self, ended: Vec<Ended>) {
         if ended.is_empty() {
             return;
@@ -209,7 +215,8 @@ impl Sender {
             for ended in ended.chunks(ENDED_MAX) {
                 while this.is_current() {
                     let ended = ended.to_vec();
-                    // Repeated after a timeout, it could complete the next transaction of the same epoch.
+                    // No deadline: if repeated after a timeout, the command could complete the next
+                    // transaction of the same epoch.
                     let question = Box::new(move |ticket| Command::MarkersWritten(ticket, ended));
                     if this.coordinator.ask_without_deadline(question).await.is_ok() {
                         break;
@@ -222,7 +229,7 @@ impl Sender {
     }
 }
 
-/// One entry for each producer, because that is how results are told apart.
+/// Builds a request with one entry per producer, because results are matched by producer id.
 fn request<'a>(deliveries: impl Iterator<Item = &'a Delivery>) -> WriteTxnMarkersRequest {
     let mut markers: BTreeMap<i64, WritableTxnMarker> = BTreeMap::new();
     for Delivery { topic, id, marker, .. } in deliveries {
@@ -245,7 +252,7 @@ fn request<'a>(deliveries: impl Iterator<Item = &'a Delivery>) -> WriteTxnMarker
     WriteTxnMarkersRequest { markers: markers.into_values().collect() }
 }
 
-/// By producer id, topic and partition.
+/// Returns the error codes by producer id, topic and partition.
 fn errors(response: &WriteTxnMarkersResponse) -> BTreeMap<(i64, &str, i32), ErrorCode> {
     let mut errors = BTreeMap::new();
     for marker in &response.markers {

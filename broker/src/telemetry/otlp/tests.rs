@@ -1,6 +1,6 @@
 use super::*;
 
-/// A field that holds a message or a text.
+/// Encodes a length-delimited field.
 fn field(number: u8, content: &[u8]) -> Vec<u8> {
     let mut length = content.len();
     let mut out = vec![number << 3 | 2];
@@ -20,7 +20,7 @@ fn attribute(number: u8, key: &str, value: &str) -> Vec<u8> {
     field(number, &[field(1, key.as_bytes()), field(2, &field(1, value.as_bytes()))].concat())
 }
 
-/// One source's metrics.
+/// Encodes the metrics of one resource.
 fn metrics(resource: &[u8], metrics: &[Vec<u8>]) -> Vec<u8> {
     let metrics: Vec<u8> = metrics.iter().flat_map(|metric| field(2, metric)).collect();
     field(1, &[field(1, resource), field(2, &metrics)].concat())
@@ -37,7 +37,7 @@ pub(in crate::telemetry) fn gauge(name: &str, value: f64) -> Vec<u8> {
     metrics(&[], &[metric(name, GAUGE, &field(1, &double(4, value)))])
 }
 
-/// What comes of it, as on the page.
+/// Decodes a push into `/metrics` lines and the number of dropped points.
 fn shown(bytes: &[u8]) -> (Vec<String>, usize) {
     let pushed = read(bytes, &[("client_id", "me".to_owned())]).unwrap();
     let line = |it: Series| format!("{}{{{}}} {}", it.name, it.labels, it.value);
@@ -59,7 +59,7 @@ fn gauges_and_sums_become_series() {
             metric("sent.total", SUM, &sum(2, 1)),
             metric("sent", SUM, &sum(2, 1)),
             metric("held", SUM, &sum(2, 0)),
-            // Since the last push, which may be lost.
+            // Delta temporality is dropped, because an earlier push may have been lost.
             metric("delta", SUM, &sum(1, 1)),
             metric("histogram", 9, &[]),
         ],
@@ -102,7 +102,7 @@ fn a_client_has_its_share_and_no_more() {
     assert!((BYTES_MAX * 9 / 10..BYTES_MAX * 11 / 10).contains(&bytes), "{bytes}");
 }
 
-/// Whatever is cut off or changed, it is read or refused, and soon.
+/// Truncated or mutated input is decoded or rejected, quickly and without a panic.
 #[test]
 fn any_bytes_are_read_or_refused() {
     let good = metrics(
@@ -118,9 +118,9 @@ fn any_bytes_are_read_or_refused() {
             let _ = read(&changed, &client);
         }
     }
-    assert!(read(&[0x0a, 0xff, 0xff, 0xff, 0xff, 0x0f], &client).is_err(), "a length that is not there");
-    assert!(read(&[0x0b], &client).is_err(), "a group");
-    // Half a million messages with nothing in them.
+    assert!(read(&[0x0a, 0xff, 0xff, 0xff, 0xff, 0x0f], &client).is_err(), "the length exceeds the input");
+    assert!(read(&[0x0b], &client).is_err(), "the group wire type is rejected");
+    // Half a million empty messages.
     let nothing = vec![[0x0a, 0]; 1 << 19].concat();
     assert_eq!(read(&nothing, &client).unwrap().series, []);
 }

@@ -1,41 +1,41 @@
-//! What a decrypted record means once the handshake is over: RFC 8446, 4.6, 5.1 and 6; RFC 5246, 7.2.
+//! Interprets decrypted records after the handshake: RFC 8446, 4.6, 5.1 and 6; RFC 5246, 7.2.
 
 use rustls::{AlertDescription, ContentType};
 
-/// So many records in a row may bring nothing to read; each costs a decryption, or a new key.
+/// Most consecutive records without application data. Each costs a decryption or a key derivation.
 const IDLE_RECORDS_MAX: u8 = 64;
-/// Of a message of the handshake: its type, and three bytes of length.
+/// The header of a handshake message: its type and a three-byte length.
 const HEAD_BYTES: usize = 4;
 const TICKET_BYTES_MAX: usize = 64 << 10;
 
 const NEW_SESSION_TICKET: u8 = 4;
 const KEY_UPDATE: u8 = 24;
-/// Tells of a new key, and asks for none.
+/// A KeyUpdate message that does not request an update from the peer.
 pub(super) const OWN_KEY_UPDATE: [u8; 5] = [KEY_UPDATE, 0, 0, 1, 0];
 
 const WARNING: u8 = 1;
 const FATAL: u8 = 2;
 
-/// Why a connection cannot go on.
+/// A fatal TLS error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Fault {
     #[error("a TLS record cannot be decrypted")]
     Forged,
     #[error("a TLS record is too large")]
     Oversized,
-    #[error("a TLS record has no place here")]
+    #[error("received an unexpected TLS record")]
     Unexpected,
-    #[error("too many TLS records bring nothing")]
+    #[error("received too many TLS records without application data")]
     Idle,
-    #[error("TLS is not negotiated anew")]
+    #[error("TLS renegotiation is not supported")]
     Renegotiation,
-    #[error("the keys of TLS are used up")]
+    #[error("the TLS key has reached its record limit")]
     Exhausted,
     #[error("received the TLS alert {0:?}")]
     Alert(AlertDescription),
 }
 
-/// The alert that ends a connection.
+/// The alert to send when closing a connection.
 pub(super) fn last_alert(fault: Option<Fault>) -> [u8; 2] {
     let (level, description) = match fault {
         None | Some(Fault::Exhausted | Fault::Alert(_)) => (WARNING, AlertDescription::CloseNotify),
@@ -49,23 +49,23 @@ pub(super) fn last_alert(fault: Option<Fault>) -> [u8; 2] {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Content {
-    /// The record's bytes are for the reader.
+    /// Application data for the reader.
     Data,
     Nothing,
-    /// The other side says no more.
+    /// The peer has sent `close_notify`.
     End,
-    /// Its next record has a new key.
+    /// The peer's next record uses a new key.
     KeyUpdate {
         asks_for_ours: bool,
     },
     Tickets(Vec<Vec<u8>>),
 }
 
-/// What one side has to remember of the records that it got.
+/// The state needed to interpret a sequence of received records.
 pub(crate) struct Contents {
     is_tls13: bool,
     is_client: bool,
-    /// The beginning of a message that goes on in the next record.
+    /// The start of a handshake message that continues in the next record.
     begun: Vec<u8>,
     idle_records: u8,
 }
@@ -93,7 +93,7 @@ impl Contents {
         let &[level @ (WARNING | FATAL), description] = bytes else { return Err(Fault::Unexpected) };
         match description.into() {
             AlertDescription::CloseNotify => Ok(Content::End),
-            // Java says so before each farewell.
+            // Java sends this before every `close_notify`.
             AlertDescription::UserCanceled if level == WARNING => Ok(Content::Nothing),
             _ if level == WARNING && !self.is_tls13 => Ok(Content::Nothing),
             description => Err(Fault::Alert(description)),
@@ -107,7 +107,8 @@ impl Contents {
         while let Some((&[kind, high, middle, low], body)) = rest.split_first_chunk::<HEAD_BYTES>() {
             let length = u32::from_be_bytes([0, high, middle, low]) as usize;
             match (kind, length, body) {
-                // It has to end its record: what followed would have the old key. Tickets before it are not missed.
+                // A KeyUpdate must end its record, since anything after it would use the old key. Dropping
+                // preceding tickets is harmless.
                 (KEY_UPDATE, 1, &[asks @ (0 | 1)]) => {
                     return Ok(Content::KeyUpdate { asks_for_ours: asks == 1 });
                 }

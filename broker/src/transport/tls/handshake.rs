@@ -1,5 +1,5 @@
-//! The handshake, as bytes in and bytes out. It is all rustls', which is given one record at a time: what follows the last is not
-//! its to read.
+//! The TLS handshake without I/O. rustls does all the work, but is fed one record at a time, so that it does
+//! not consume records that follow the handshake.
 
 use std::sync::Arc;
 
@@ -12,12 +12,13 @@ use rustls::{ClientConfig, CommonState, Error, InvalidMessage, PeerMisbehaved, S
 
 use super::records::{Records, Schedule, record_bytes};
 
-/// Of the records that one message lies in.
+/// The most bytes of records that one handshake message may span.
 pub(super) const MESSAGE_BYTES_MAX: usize = 64 << 10;
 
 pub(super) struct Handshake {
     side: Side,
-    /// Records at the front of what was heard, which rustls has seen and needs again: their message is not whole.
+    /// Bytes at the front of the input that rustls has seen and needs again, because their message is
+    /// incomplete.
     kept_bytes: usize,
 }
 
@@ -35,12 +36,13 @@ impl Handshake {
         Ok(Self { side: Side::Client(UnbufferedClientConnection::new(config, name)?), kept_bytes: 0 })
     }
 
-    /// Takes what is of the handshake off the front of `heard`. `said` gets what has to be sent, an alert if it fails.
+    /// Consumes handshake records from the front of `received`. Appends the bytes to send to `output`,
+    /// including an alert on failure.
     pub(super) fn hear(&mut self, heard: &mut BytesMut, said: &mut Vec<u8>) -> Result<(), Error> {
         while !self.is_over() {
             let rest = &heard[self.kept_bytes..];
             let whole = record_bytes(rest).filter(|bytes| *bytes <= rest.len());
-            // The beginning of a record may show already that it is none.
+            // Feed a partial record too, since its start may already show that it is invalid.
             let shown = self.kept_bytes + whole.unwrap_or(rest.len());
             let taken = self.show(&mut heard[..shown], said)?;
             heard.advance(taken);
@@ -55,7 +57,7 @@ impl Handshake {
         Ok(())
     }
 
-    /// How many of these bytes rustls is done with.
+    /// Feeds records to rustls, and returns how many bytes it has consumed.
     fn show(&mut self, records: &mut [u8], said: &mut Vec<u8>) -> Result<usize, Error> {
         let mut taken = 0;
         loop {
@@ -65,7 +67,7 @@ impl Handshake {
                 Ok(true) => {}
                 Ok(false) => return Ok(taken),
                 Err(error) => {
-                    // What it has to say comes before it looks at any record again.
+                    // Collect the pending alert, which rustls emits before it reads any further record.
                     while self.state().wants_write() && self.step(&mut [], said).1.is_ok() {}
                     return Err(error);
                 }
@@ -91,12 +93,12 @@ impl Handshake {
         !self.state().is_handshaking()
     }
 
-    /// The other side's, if it has shown one.
+    /// The peer's certificate, if it presented one.
     pub(super) fn certificate(&self) -> Option<CertificateDer<'static>> {
         self.state().peer_certificates()?.first().map(|it| it.clone().into_owned())
     }
 
-    /// Once it is over, and all is sent that was said.
+    /// Converts to the record layer. Call it once the handshake is complete and all output is sent.
     pub(super) fn into_records(self) -> Result<Records, Error> {
         if self.kept_bytes > 0 {
             return Err(PeerMisbehaved::KeyEpochWithPendingFragment.into());
@@ -114,7 +116,7 @@ impl Handshake {
     }
 }
 
-/// Does what rustls asks for. Gives how many bytes it is done with, and whether it has more to ask before it hears more.
+/// Handles one rustls state. Returns the bytes consumed, and whether rustls can progress without more input.
 fn obey<Data>(status: UnbufferedStatus<'_, '_, Data>, said: &mut Vec<u8>) -> (usize, Result<bool, Error>) {
     let goes_on = status.state.and_then(|state| match state {
         ConnectionState::EncodeTlsData(mut record) => {

@@ -1,7 +1,9 @@
-//! Records after the handshake: cut, counted, and decrypted where they lie, which a connection of rustls cannot do.
+//! The TLS record layer after the handshake. It frames, counts and decrypts records in place, which a rustls
+//! connection cannot do.
 //!
-//! Nothing here is cryptography. Keys, nonces, padding and ciphers are rustls', by the interface that it has for a kernel's TLS;
-//! this file keeps what that interface leaves to its user: the number of each record, and when a key has to be a new one.
+//! This file implements no cryptography. Keys, nonces, padding and ciphers come from rustls, through its
+//! interface for kernel TLS. That interface leaves two things to its user: record sequence numbers, and when
+//! to update a key.
 
 use std::io::IoSlice;
 
@@ -19,21 +21,21 @@ use rustls::{
 
 use super::content::{Content, Contents, Fault, OWN_KEY_UPDATE, last_alert};
 
-/// Type, version and length.
+/// A record header: type, version and length.
 const HEAD_BYTES: usize = 5;
 const PLAIN_BYTES_MAX: usize = 16 << 10;
-/// As TLS 1.2 has it; 1.3 allows less, which its cipher checks.
+/// The TLS 1.2 limit. TLS 1.3 allows less, which its cipher checks.
 pub(super) const RECORD_BYTES_MAX: usize = HEAD_BYTES + PLAIN_BYTES_MAX + 2048;
-/// What all records say since TLS 1.2.
+/// The version in every record header since TLS 1.2.
 const VERSION: ProtocolVersion = ProtocolVersion::TLSv1_2;
 
-/// What the record that begins here says of its length, its head included.
+/// The length of the record at the start of `received`, including its header.
 pub(super) fn record_bytes(heard: &[u8]) -> Option<usize> {
     let [.., high, low] = *heard.first_chunk::<HEAD_BYTES>()?;
     Some(HEAD_BYTES + usize::from(u16::from_be_bytes([high, low])))
 }
 
-/// Where new keys come from.
+/// The key schedule, which derives new traffic keys.
 pub(super) enum Schedule {
     Server(KernelConnection<ServerConnectionData>),
     Client(KernelConnection<ClientConnectionData>),
@@ -44,13 +46,14 @@ pub(super) struct Records {
     suite: SupportedCipherSuite,
     decrypter: Box<dyn MessageDecrypter>,
     encrypter: Box<dyn MessageEncrypter>,
-    /// With the present keys. They are the records' nonces: `sealed` never goes back but with a new key.
+    /// Records decrypted and encrypted with the current keys. They determine the nonces, so `sealed` never
+    /// decreases except with a new key.
     opened: u64,
     sealed: u64,
-    /// With so many records the own key is to be a new one; at once, if the other side has asked for that.
+    /// The sending key is updated after this many records; 0 if the peer has requested an update.
     sealed_max: u64,
     contents: Contents,
-    /// Nothing is read beyond a farewell or a fault.
+    /// Set by `close_notify` or an error, after which nothing more is read.
     end: Option<Result<(), Fault>>,
 }
 
@@ -74,12 +77,12 @@ impl Records {
         })
     }
 
-    /// Whether the other side has said farewell; or what was wrong, from then on.
+    /// Whether the peer has sent `close_notify`. After an error, always returns that error.
     pub(super) fn has_ended(&self) -> Result<bool, Fault> {
         self.end.transpose().map(|end| end.is_some())
     }
 
-    /// Decrypts the first record where it lies, if it is whole. Gives its length, and what it has for the reader.
+    /// Decrypts the first record in place, if it is complete. Returns its length and its application data.
     pub(super) fn open<'a>(&mut self, heard: &'a mut [u8]) -> Option<(usize, &'a [u8])> {
         let bytes = record_bytes(heard).filter(|_| self.end.is_none())?;
         let plain = match bytes {
@@ -93,7 +96,7 @@ impl Records {
     fn decrypt<'a>(&mut self, record: &'a mut [u8]) -> Result<&'a [u8], Fault> {
         let (head, body) = record.split_at_mut(HEAD_BYTES);
         let (kind, version) = (head[0].into(), u16::from_be_bytes([head[1], head[2]]).into());
-        // The cipher of TLS 1.3 takes these for granted, and would not notice others.
+        // The TLS 1.3 cipher assumes this type and version, and would not detect others.
         if self.suite.tls13().is_some() && (kind, version) != (ContentType::ApplicationData, VERSION) {
             return Err(Fault::Unexpected);
         }
@@ -131,7 +134,7 @@ impl Records {
         tickets.iter().try_for_each(|ticket| client.handle_new_session_ticket(ticket))
     }
 
-    /// Takes what one record holds off the front of `plain`, and adds what has to be sent for it.
+    /// Encrypts one record's worth from the front of `plain`, and appends the bytes to send to `sealed`.
     pub(super) fn seal(
         &mut self,
         plain: &mut &mut [IoSlice<'_>],
@@ -154,7 +157,8 @@ impl Records {
         Ok(())
     }
 
-    /// Gives the last record of the old key, which tells of the new one. TLS 1.2 has no way to, and fails.
+    /// Updates the sending key, and returns the KeyUpdate record, encrypted with the old key. Fails for TLS
+    /// 1.2, which has no key updates.
     fn renew_ours(&mut self) -> Result<Bytes, Error> {
         let (sealed, secrets) = match &mut self.schedule {
             Schedule::Server(server) => server.update_tx_secret(),
@@ -166,7 +170,7 @@ impl Records {
         Ok(update)
     }
 
-    /// The last record: it says what was wrong, if anything was.
+    /// Returns the final record: `close_notify`, or the alert for the error that occurred.
     pub(super) fn farewell(mut self) -> Option<Bytes> {
         let alert = last_alert(self.has_ended().err());
         self.encrypt(ContentType::Alert, &[&alert]).ok()
@@ -180,7 +184,7 @@ impl Records {
     }
 }
 
-/// What a key is safe for, less the record that ends it.
+/// The number of records that a key may safely encrypt, minus one for the record that retires it.
 fn records_per_key(suite: SupportedCipherSuite) -> u64 {
     let common = match suite {
         SupportedCipherSuite::Tls12(suite) => &suite.common,
@@ -217,8 +221,9 @@ fn encrypter(
         }
     };
     if sealed > 0 {
-        // AWS-LC's AES-GCM takes the first nonce that it sees for that of record 0, and refuses later ones
-        // that seem to go back. This shows it record 0. The result repeats a nonce, so it must never be sent.
+        // AWS-LC's AES-GCM assumes that the first nonce it sees belongs to record 0, and rejects later ones
+        // that seem to go back. So encrypt a dummy record 0. The result repeats a nonce and must never be
+        // sent.
         let payload = OutboundChunks::new_empty();
         encrypter.encrypt(
             OutboundPlainMessage { typ: ContentType::ApplicationData, version: VERSION, payload },
@@ -233,7 +238,7 @@ fn key_and_iv(secrets: ConnectionTrafficSecrets) -> Result<(AeadKey, Iv), Error>
         ConnectionTrafficSecrets::Aes128Gcm { key, iv }
         | ConnectionTrafficSecrets::Aes256Gcm { key, iv }
         | ConnectionTrafficSecrets::Chacha20Poly1305 { key, iv } => Ok((key, iv)),
-        _ => Err(Error::General("the cipher is not known".to_owned())),
+        _ => Err(Error::General("unsupported cipher".to_owned())),
     }
 }
 

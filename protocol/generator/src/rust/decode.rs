@@ -1,4 +1,4 @@
-//! Prints the function that reads a struct.
+//! Emits the function that decodes a struct.
 
 use super::structs::is_nullable;
 use super::{condition, element_bytes_min, field_name, flexible_in, line, uses_version};
@@ -75,7 +75,7 @@ fn tags(out: &mut String, message: &Message, s: &Struct) {
     }
 }
 
-/// The expression that reads a field in any version that has it.
+/// Returns the expression that reads a field, in any version that has the field.
 fn value(message: &Message, field: &Field) -> String {
     if !is_nullable(field) {
         return value_where(message, field, field.versions, false);

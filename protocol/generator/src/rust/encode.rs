@@ -1,4 +1,4 @@
-//! Prints the function that writes a struct.
+//! Emits the function that encodes a struct.
 
 use super::structs::{is_nullable, is_set};
 use super::{condition, condition_not, field_name, flexible_in, line, uses_version};
@@ -91,7 +91,7 @@ fn tags(out: &mut String, message: &Message, s: &Struct) -> Result<(), String> {
     Ok(())
 }
 
-/// Statements that write a field in any version that has it.
+/// Emits the statements that write a field, in any version that has the field.
 fn value(out: &mut String, depth: usize, message: &Message, field: &Field, this: &str) {
     let flexible = flexible_in(message, Some(field), field.versions);
     let nullable = is_nullable(field);
@@ -120,7 +120,7 @@ fn nullable_struct(out: &mut String, depth: usize, field: &Field, this: &str) {
     let presence = if field.tag.is_some() { "w.presence_tagged" } else { "w.presence" };
     let presence = format!("{presence}({this}.is_some());");
     match condition(field.nullable, field.versions) {
-        // Where the field cannot be null, nothing says that it is not.
+        // Versions in which the field is not nullable have no presence marker.
         Some(condition) => line(out, depth, &format!("if {condition} {{ {presence} }}")),
         None => line(out, depth, &presence),
     }

@@ -1,4 +1,4 @@
-//! Struct definitions and their defaults.
+//! Emits struct definitions and their defaults.
 
 use super::{field_name, line, range_in_words};
 use crate::schema::{Base, Field, Message, Struct, Versions};
@@ -33,7 +33,7 @@ pub(super) fn print(out: &mut String, message: &Message, s: &Struct) -> Result<(
     Ok(())
 }
 
-/// In which versions the field exists and may be null, where that is not all of them.
+/// Builds a field's doc comment: the versions in which it exists and is nullable, unless that is all of them.
 fn doc(message: &Message, s: &Struct, field: &Field) -> Option<String> {
     let mut parts = Vec::new();
     let shown = |range: Versions| {
@@ -84,7 +84,7 @@ fn field_type(field: &Field) -> String {
     if is_nullable(field) { format!("Option<{name}>") } else { name }
 }
 
-/// The value a field has where nothing else was said, as an expression.
+/// Returns the expression for a field's default value.
 fn default(field: &Field) -> Result<String, String> {
     let set = field.default.as_deref();
     if is_nullable(field) && set == Some("null") {
@@ -125,7 +125,8 @@ fn is_rusts_own(field: &Field, default: &str) -> bool {
     }
 }
 
-/// The test that a field does not have its default, so that leaving it out would lose something.
+/// Returns the expression that tests whether a field differs from its default, so that omitting it would lose
+/// information.
 pub(super) fn is_set(field: &Field, value: &str) -> Result<String, String> {
     let default = default(field)?;
     Ok(match default.as_str() {

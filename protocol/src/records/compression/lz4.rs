@@ -1,4 +1,4 @@
-//! LZ4 frames as Kafka reads them: blocks that stand alone, a correct header checksum, no dictionary.
+//! LZ4 frames as Kafka accepts them: independent blocks, a correct header checksum and no dictionary.
 
 use lz4_flex::block::{
     CompressTable, DecompressError as BlockError, compress_into_with_table, decompress_into,
@@ -19,7 +19,8 @@ const RESERVED: u8 = 0x03;
 const BLOCK_SIZE_64K: u8 = 4;
 const BLOCK_BYTES: usize = 64 * 1024;
 const NOT_COMPRESSED: u32 = 1 << 31;
-/// One byte can lengthen a copy by 255, and a block begins with a token that says a little more.
+/// Bounds on a block's output: each input byte can extend a match by 255 bytes, and the initial token adds a
+/// little more.
 const EXPANSION_MAX: usize = 255;
 const EXPANSION_BASE: usize = 64;
 
@@ -36,7 +37,7 @@ pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) {
         let block_at = size_at + 4;
         out.resize(block_at + get_maximum_output_size(block.len()), 0);
         let packed = compress_into_with_table(block, &mut out[block_at..], &mut table)
-            .expect("there is room for the worst case");
+            .expect("the buffer has the worst-case size");
         out.truncate(block_at + packed);
         let mut size = packed as u32;
         if packed >= block.len() {
@@ -54,7 +55,7 @@ pub(super) fn decompress(input: &[u8], cap_bytes: usize, out: &mut Vec<u8>) -> R
     loop {
         let size = take_u32(&mut rest).ok_or(CORRUPT)?;
         if size == 0 {
-            // Kafka: what follows the end mark, content checksum included, is not read.
+            // Kafka: anything after the end mark, including the content checksum, is ignored.
             return Ok(());
         }
         let bytes = (size & !NOT_COMPRESSED) as usize;
@@ -106,7 +107,7 @@ fn header(input: &[u8]) -> Option<(Header, &[u8])> {
     Some((Header { block_bytes_max, block_checksums: flags & BLOCK_CHECKSUMS != 0 }, blocks))
 }
 
-/// Puts the right checksum into a frame's header.
+/// Overwrites a frame's header checksum with the correct value.
 pub(in crate::records) fn mend_header(frame: &mut [u8]) {
     let Some(flags) = frame.get(MAGIC.len()) else { return };
     let end = MAGIC.len() + if flags & CONTENT_SIZE != 0 { 10 } else { 2 };
@@ -216,11 +217,11 @@ mod tests {
         assert_eq!(
             ours[..7],
             [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82],
-            "the header all Kafka clients write"
+            "the header that all Kafka clients write"
         );
     }
 
-    // Kafka: blocks that lean on earlier ones cannot be read by its consumers, so its brokers refuse them.
+    // Kafka: its consumers cannot read blocks that depend on earlier ones, so its brokers reject them.
     #[test]
     fn linked_blocks_are_refused() {
         let info = FrameInfo::new().block_size(BlockSize::Max64KB).block_mode(BlockMode::Linked);

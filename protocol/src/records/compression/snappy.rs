@@ -1,15 +1,15 @@
-//! Snappy as Kafka's Java clients write it: a stream header, then blocks with their sizes. Other clients send one bare block, and
-//! both are read.
+//! Snappy as Kafka's Java clients write it: a stream header followed by size-prefixed blocks. Other clients
+//! send a single raw block; both forms are accepted.
 
 use snap::raw::{Decoder, Encoder, decompress_len, max_compress_len};
 
 use super::{Codec, DecompressError};
 
-/// Magic, version 1, readable by version 1.
+/// Magic, version 1, minimum compatible version 1.
 const HEADER: [u8; 16] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0, 0, 0, 0, 1, 0, 0, 0, 1];
 const MAGIC_BYTES: usize = 8;
 const BLOCK_BYTES: usize = 32 * 1024;
-/// Three bytes of input can say "copy 64 bytes", and nothing says more.
+/// The maximum expansion ratio: three input bytes can encode a copy of 64 bytes.
 const EXPANSION_MAX: usize = 22;
 
 const CORRUPT: DecompressError = DecompressError::Corrupt(Codec::Snappy);
@@ -21,7 +21,7 @@ pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) {
         let size_at = out.len();
         let block_at = size_at + 4;
         out.resize(block_at + max_compress_len(block.len()), 0);
-        let size = encoder.compress(block, &mut out[block_at..]).expect("there is room for the worst case");
+        let size = encoder.compress(block, &mut out[block_at..]).expect("the buffer has the worst-case size");
         out[size_at..block_at].copy_from_slice(&(size as u32).to_be_bytes());
         out.truncate(block_at + size);
     }
@@ -30,7 +30,7 @@ pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) {
 pub(super) fn decompress(input: &[u8], cap_bytes: usize, out: &mut Vec<u8>) -> Result<(), DecompressError> {
     let Some(mut rest) = after_header(input) else { return block(input, cap_bytes, out) };
     while !rest.is_empty() {
-        // A stream may be several streams, one after the other.
+        // The input may be several concatenated streams.
         if let Some(next) = after_header(rest) {
             rest = next;
             continue;
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_length_that_the_input_cannot_fill_is_not_believed() {
-        // "4294967295 bytes come out", and one byte that could make them.
+        // Declares 4294967295 bytes of output, with only one byte of input.
         assert_eq!(unpack(&[0xff, 0xff, 0xff, 0xff, 0x0f, 0]), Err(CORRUPT));
         assert_eq!(unpack(&[]), Err(CORRUPT));
         assert_eq!(unpack(&[&HEADER[..], &[0xff; 4]].concat()), Err(CORRUPT));

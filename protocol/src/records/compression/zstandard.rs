@@ -1,4 +1,5 @@
-//! Zstandard frames. They are unpacked in one go into the output itself, so that no window is allocated beside it.
+//! Zstandard frames. They are decompressed in one call directly into the output, so no separate window is
+//! allocated.
 
 use zstd::stream::read::Decoder;
 use zstd::zstd_safe::{self, DCtx, zstd_sys::ZSTD_ErrorCode};
@@ -6,11 +7,12 @@ use zstd::zstd_safe::{self, DCtx, zstd_sys::ZSTD_ErrorCode};
 use super::{Codec, DecompressError};
 
 const DEFAULT_LEVEL: i32 = 3;
-/// What a decoder that unpacks piece by piece allows unless told otherwise, those in Kafka's clients among them: 128 MiB.
+/// The default window limit of streaming decoders, including those in Kafka's clients: 128 MiB.
 const WINDOW_LOG_MAX: u8 = 27;
 const MAGIC: [u8; 4] = 0xfd2f_b528u32.to_le_bytes();
 const SINGLE_SEGMENT: u8 = 0x20;
-/// What is allocated on the first try, for each byte of input and at least. Frames that need more are rare and get it on the next.
+/// The first attempt's output capacity, as a multiple of the input and as a minimum. The rare frame that
+/// needs more is retried with a larger buffer.
 const FIRST_TRY_EXPANSION: usize = 8;
 const FIRST_TRY_BYTES: usize = 16 * 1024;
 const NEXT_TRY_EXPANSION: usize = 4;
@@ -30,7 +32,7 @@ pub(super) fn compress(level: Option<i32>, input: &[u8], out: &mut Vec<u8>) {
     out.resize(at + zstd::compress_bound(input.len()), 0);
     let level = level.unwrap_or(DEFAULT_LEVEL);
     let packed = zstd::bulk::compress_to_buffer(input, &mut out[at..], level)
-        .expect("there is room for the worst case, and any level is one");
+        .expect("the buffer has the worst-case size, and any level is accepted");
     out.truncate(at + packed);
 }
 
@@ -47,7 +49,7 @@ pub(super) fn decompress(
         out.clear();
         out.reserve(room);
         match context.0.decompress(out, input) {
-            // The buffer may have had more room than was asked for.
+            // The buffer's capacity may have been larger than requested.
             Ok(_) if out.len() > cap_bytes => return Err(DecompressError::TooLarge { cap_bytes }),
             Ok(_) => return Ok(()),
             Err(code) if !is_too_small(code) => return Err(CORRUPT),
@@ -57,7 +59,7 @@ pub(super) fn decompress(
     }
 }
 
-/// Unpacks piece by piece, which takes memory for the frame's window.
+/// Returns a streaming decoder, which allocates memory for the frame's window.
 pub(super) fn reader(input: &[u8]) -> Result<Decoder<'static, &[u8]>, DecompressError> {
     check_frames(input)?;
     let mut decoder = Decoder::with_buffer(input).map_err(|_| CORRUPT)?;
@@ -69,7 +71,7 @@ fn is_too_small(code: zstd_safe::ErrorCode) -> bool {
     code.wrapping_neg() == ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall as usize
 }
 
-/// Walks the frames without unpacking them: all must be whole, and readable with an ordinary window.
+/// Checks, without decompressing, that all frames are complete and within the default window limit.
 fn check_frames(mut input: &[u8]) -> Result<(), DecompressError> {
     if input.is_empty() {
         return Err(CORRUPT);
@@ -115,7 +117,7 @@ mod tests {
         let both = [frame, stream(1, None, b"tail")].concat();
         assert!(unpack(&both).as_deref() == Ok(&[&input[..], b"tail"].concat()));
         let zeros = vec![0; 5_000_000];
-        assert!(unpack(&stream(3, None, &zeros)).as_deref() == Ok(&zeros), "several tries");
+        assert!(unpack(&stream(3, None, &zeros)).as_deref() == Ok(&zeros), "needs several attempts");
     }
 
     #[test]

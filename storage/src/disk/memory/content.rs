@@ -1,4 +1,5 @@
-//! One file's bytes: what readers see, what is on stable storage, and the changes between the two.
+//! The content of one in-memory file: the bytes visible to readers, the bytes on stable storage, and the
+//! changes in between.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,12 +10,12 @@ use bytes::Bytes;
 use super::random::Random;
 use crate::disk::BLOCK_BYTES;
 
-/// What a device writes in one piece, whatever happens.
+/// The unit that a device writes atomically.
 pub(super) const SECTOR_BYTES: usize = 512;
 
 const BLOCK: u64 = BLOCK_BYTES as u64;
 
-/// Sparse bytes; what was never written reads as zeros.
+/// Sparse file content. Unwritten ranges read as zeros.
 #[derive(Clone, Default)]
 pub(super) struct Image {
     blocks: BTreeMap<u64, Rc<[u8; BLOCK_BYTES]>>,
@@ -33,7 +34,7 @@ impl Image {
         out
     }
 
-    /// Stores bytes; the length stays as it is.
+    /// Stores bytes without changing the length.
     fn store(&mut self, position: u64, data: &[u8]) {
         for (block, within, at) in pieces(position, data.len()) {
             let held = self.blocks.entry(block).or_insert_with(|| Rc::new([0; BLOCK_BYTES]));
@@ -70,7 +71,7 @@ enum What {
 struct Change {
     sequence: u64,
     what: What,
-    /// A flush that covered it failed: no later one makes it durable.
+    /// An fsync that covered this change failed, so no later fsync makes it durable.
     given_up: bool,
 }
 
@@ -78,10 +79,10 @@ struct Change {
 pub(super) struct Content {
     pub(super) seen: Image,
     pub(super) durable: Image,
-    /// In the order made. Invariant: durable + changes = seen, given-up ones aside.
+    /// Oldest first. Invariant: `durable` plus `changes` equals `visible`, except for lost changes.
     changes: Vec<Change>,
     next_sequence: u64,
-    /// Blocks that cost space, as sorted disjoint ranges.
+    /// Allocated blocks, as sorted disjoint ranges.
     allocated: Vec<Range<u64>>,
 }
 
@@ -94,7 +95,7 @@ impl Content {
         content
     }
 
-    /// Marks what a flush that starts now will cover.
+    /// Returns a mark for the changes that an fsync starting now covers.
     pub(super) fn flush_mark(&self) -> u64 {
         self.next_sequence
     }
@@ -110,7 +111,8 @@ impl Content {
             self.set_len(end);
         }
         if is_durable {
-            // Order: lengths first, because a cut among them empties what lies beyond it.
+            // Order: persist length changes first, because a truncation among them clears everything beyond
+            // it.
             if self.shortest_pending().min(self.durable.len) < end {
                 self.settle_lengths();
             }
@@ -119,7 +121,7 @@ impl Content {
         }
     }
 
-    /// A write that was cut short: each sector made it to the device or did not.
+    /// Applies an interrupted write: each sector independently reaches the device or not.
     pub(super) fn write_some(&mut self, position: u64, data: &Bytes, random: &mut Random) {
         for piece in sectors(position, data) {
             if random.one_in(2) {
@@ -144,7 +146,7 @@ impl Content {
         }
     }
 
-    /// Everything before the mark is on stable storage.
+    /// Completes an fsync: all changes before `mark` are on stable storage.
     pub(super) fn flush(&mut self, mark: u64) {
         let later = self.changes.iter().position(|change| change.sequence >= mark);
         let later = self.changes.split_off(later.unwrap_or(self.changes.len()));
@@ -155,14 +157,14 @@ impl Content {
         }
     }
 
-    /// A flush failed: of what it covered, some is lost for good though readers still see it.
+    /// Fails an fsync: some of the changes it covered are permanently lost, although readers still see them.
     pub(super) fn fail_flush(&mut self, mark: u64, random: &mut Random) {
         for change in self.changes.iter_mut().filter(|change| change.sequence < mark) {
             change.given_up |= random.one_in(2);
         }
     }
 
-    /// What a power cut leaves: lengths up to some point in their order, any subset of the sectors.
+    /// The content after a power loss: a prefix of the length changes, and any subset of the written sectors.
     pub(super) fn after_power_cut(&self, random: &mut Random) -> Self {
         let lengths = self.changes.iter().filter(|change| matches!(change.what, What::Len(_))).count();
         let mut lengths_left = random.below(lengths as u64 + 1);
@@ -180,12 +182,12 @@ impl Content {
         Self::from_image(image)
     }
 
-    /// What is left when only the process dies: all that readers saw.
+    /// The content after a process crash: everything that was visible to readers.
     pub(super) fn after_kill(&self) -> Self {
         self.clone()
     }
 
-    /// A cut-short write as found after a power cut, on top of what else is left.
+    /// Adds the surviving parts of a write that was in flight during a power loss.
     pub(super) fn after_torn_write(&mut self, position: u64, data: &Bytes, random: &mut Random) {
         let mut image = std::mem::take(&mut self.seen);
         keep_some(&mut image, position, data, random);
@@ -200,7 +202,7 @@ impl Content {
         self.allocated.iter().map(|range| range.end - range.start).sum()
     }
 
-    /// Blocks that a write or an allocation of this range would newly take.
+    /// The number of new blocks that writing or preallocating this range needs.
     pub(super) fn blocks_wanted(&self, position: u64, bytes: u64) -> u64 {
         let wanted = blocks(position, bytes);
         let held: u64 = self
@@ -215,14 +217,14 @@ impl Content {
         self.changes.is_empty()
     }
 
-    /// What is read now would be read after a power cut, too.
+    /// Whether the visible content would survive a power loss.
     pub(super) fn is_flushed(&self) -> bool {
-        let bytes = usize::try_from(self.seen.len).expect("it is in memory");
+        let bytes = usize::try_from(self.seen.len).expect("the file fits in memory");
         self.durable.len >= self.seen.len && self.durable.read(0, bytes) == self.seen.read(0, bytes)
     }
 
     fn from_image(mut image: Image) -> Self {
-        // What lies beyond the end was never reachable; it must not come back when the file grows.
+        // Drop data beyond the end of the file, so that it does not reappear when the file grows.
         let len = image.len;
         image.len = u64::MAX;
         image.set_len(len);
@@ -236,7 +238,7 @@ impl Content {
         self.next_sequence += 1;
     }
 
-    /// Earlier unflushed writes to this range can no longer come back over what is durable now.
+    /// Discards earlier unsynced writes to `range`, so that they cannot overwrite data that is now durable.
     fn supersede(&mut self, range: Range<u64>) {
         let mut kept = Vec::with_capacity(self.changes.len());
         for change in self.changes.drain(..) {
@@ -272,7 +274,7 @@ impl Content {
         lengths.min().unwrap_or(u64::MAX)
     }
 
-    /// The file's length and all that led to it are on stable storage; written data is not.
+    /// Makes all pending length changes durable, but not the written data.
     fn settle_lengths(&mut self) {
         let mut kept: Vec<Change> = Vec::with_capacity(self.changes.len());
         for change in self.changes.drain(..) {
@@ -280,7 +282,7 @@ impl Content {
                 kept.push(change);
                 continue;
             };
-            // What was written before a cut, and cut, must not come back.
+            // Data removed by a later truncation must not reappear.
             kept.retain_mut(|earlier| {
                 let What::Write { position, data } = &mut earlier.what else { return true };
                 data.truncate(index(len.saturating_sub(*position)).min(data.len()));
@@ -315,7 +317,7 @@ fn make(image: &mut Image, what: &What) {
     }
 }
 
-/// Applies a write wholly, not at all, or torn at sector borders.
+/// Applies a write completely, not at all, or torn at sector boundaries.
 fn keep_some(image: &mut Image, position: u64, data: &Bytes, random: &mut Random) {
     match random.below(3) {
         0 => {}
@@ -330,7 +332,7 @@ fn keep_some(image: &mut Image, position: u64, data: &Bytes, random: &mut Random
     }
 }
 
-/// The parts of a write that stand or fall on their own.
+/// Splits a write into sectors, which survive or are lost independently.
 fn sectors(position: u64, data: &Bytes) -> Vec<(u64, Bytes)> {
     let mut parts = Vec::new();
     let mut at = 0;
@@ -344,7 +346,7 @@ fn sectors(position: u64, data: &Bytes) -> Vec<(u64, Bytes)> {
     parts
 }
 
-/// Block number, range within it, and where that range starts in the whole.
+/// Splits a byte range into (block number, range within the block, position within the byte range).
 fn pieces(position: u64, bytes: usize) -> impl Iterator<Item = (u64, Range<usize>, usize)> {
     let mut at = 0;
     std::iter::from_fn(move || {

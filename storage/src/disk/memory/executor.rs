@@ -1,5 +1,5 @@
-//! Runs tasks on one thread in an order chosen by a seed: the heart of the simulator and of every
-//! test that wants interleavings.
+//! A single-threaded executor that polls tasks in an order chosen by a seed. The simulator and all
+//! interleaving tests run on it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -69,16 +69,16 @@ impl Executor {
         self.waiting()
     }
 
-    /// Runs at most `steps` polls, then stops wherever things are: the moment before a crash.
-    /// Returns false if all tasks stalled earlier.
+    /// Runs at most `steps` polls and stops, typically to simulate a crash at that point. Returns false if
+    /// all tasks stalled earlier.
     pub fn run_for(&self, steps: u64) -> bool {
         (0..steps).all(|_| self.step())
     }
 
-    /// Runs everything until `future` has its result.
+    /// Runs all tasks until `future` completes.
     ///
     /// # Panics
-    /// If all tasks stall before that: something waits for what nobody will do.
+    /// If all tasks stall first, which indicates a deadlock.
     pub fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
         let mut future = std::pin::pin!(future);
         let woken = Arc::new(Mutex::new(Vec::new()));
@@ -89,32 +89,32 @@ impl Executor {
             let others_first = self.tasks.random.borrow_mut().one_in(2);
             if others_first || !is_woken {
                 let progressed = self.step();
-                is_woken |= !woken.lock().expect("one thread").is_empty();
-                assert!(progressed || is_woken, "stalled: {} other tasks wait", self.waiting());
+                is_woken |= !woken.lock().expect("the lock is not poisoned").is_empty();
+                assert!(progressed || is_woken, "stalled: {} other tasks are waiting", self.waiting());
             }
             if is_woken {
-                woken.lock().expect("one thread").clear();
+                woken.lock().expect("the lock is not poisoned").clear();
                 if let Poll::Ready(result) = future.as_mut().poll(&mut context) {
                     return result;
                 }
-                is_woken = !woken.lock().expect("one thread").is_empty();
+                is_woken = !woken.lock().expect("the lock is not poisoned").is_empty();
             }
         }
     }
 
-    /// No task can go on now.
+    /// Whether no task is ready to run.
     pub fn is_idle(&self) -> bool {
         self.ready().is_empty()
     }
 
-    /// Tasks that have not finished.
+    /// The number of unfinished tasks.
     pub fn waiting(&self) -> usize {
         self.tasks.parked.borrow().len()
     }
 
-    /// Drops all tasks where they stand, as a process that is killed does.
+    /// Drops all tasks immediately, as when the process is killed.
     pub fn kill(&self) {
-        // Order: taken out first, because a task's drop may spawn or wake others.
+        // Order: move the tasks out first, because dropping a task may spawn or wake others.
         let tasks = std::mem::take(&mut *self.tasks.parked.borrow_mut());
         drop(tasks);
         self.tasks.parked.borrow_mut().clear();
@@ -122,7 +122,7 @@ impl Executor {
     }
 
     fn ready(&self) -> std::sync::MutexGuard<'_, Vec<u64>> {
-        self.tasks.ready.lock().expect("one thread")
+        self.tasks.ready.lock().expect("the lock is not poisoned")
     }
 }
 
@@ -133,14 +133,14 @@ struct Wakeup {
 
 impl Wake for Wakeup {
     fn wake(self: Arc<Self>) {
-        let mut ready = self.ready.lock().expect("one thread");
+        let mut ready = self.ready.lock().expect("the lock is not poisoned");
         if !ready.contains(&self.id) {
             ready.push(self.id);
         }
     }
 }
 
-/// Lets other tasks run `turns` times.
+/// Yields to other tasks `yields` times.
 pub async fn pause(turns: u64) {
     for _ in 0..turns {
         Once(false).await;

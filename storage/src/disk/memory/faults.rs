@@ -1,8 +1,8 @@
-//! What a test asks the disk to do wrong, and what it counted.
+//! Fault injection and operation counters for the in-memory disk.
 
 use std::io;
 
-/// What a disk can be asked to do.
+/// A kind of disk operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
     Open,
@@ -18,7 +18,7 @@ pub enum Operation {
     Truncate,
 }
 
-/// An error to answer with. Build with [`Fault::on`].
+/// An error to inject. Build one with [`Fault::on`].
 #[derive(Clone, Debug)]
 pub struct Fault {
     operation: Operation,
@@ -34,17 +34,17 @@ impl Fault {
         Self { operation, path_part: String::new(), skip: 0, is_sticky: false, errno: EIO }
     }
 
-    /// Only for paths that contain this.
+    /// Restricts the fault to paths that contain `part`.
     pub fn path(self, part: &str) -> Self {
         Self { path_part: part.to_owned(), ..self }
     }
 
-    /// So many go well first.
+    /// Lets this many matching operations succeed first.
     pub fn after(self, operations: u64) -> Self {
         Self { skip: operations, ..self }
     }
 
-    /// Never heals.
+    /// Makes the fault repeat instead of occurring once.
     pub fn sticky(self) -> Self {
         Self { is_sticky: true, ..self }
     }
@@ -54,7 +54,7 @@ impl Fault {
     }
 }
 
-/// What was asked of the disk since it was made or the counters were reset.
+/// Disk activity since the disk was created or the counters were reset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     operations: std::collections::BTreeMap<Operation, u64>,
@@ -69,7 +69,7 @@ impl Counters {
         self.operations.get(&operation).copied().unwrap_or(0)
     }
 
-    /// All operations of any kind.
+    /// The total number of operations of all kinds.
     pub fn total(&self) -> u64 {
         self.operations.values().sum()
     }
@@ -90,7 +90,7 @@ impl Faults {
         self.planned.clear();
     }
 
-    /// Counts an operation and says whether it goes well.
+    /// Counts an operation and returns the error to inject, if any.
     pub(super) fn begin(&mut self, operation: Operation, path: &str) -> io::Result<()> {
         *self.counters.operations.entry(operation).or_default() += 1;
         let mut failure = None;

@@ -1,6 +1,6 @@
-//! A small seeded source of choices: same seed, same run.
+//! A small seeded random number generator for reproducible runs.
 
-/// SplitMix64. Good enough to shuffle with, never for secrets.
+/// SplitMix64. Suitable for shuffling, never for secrets.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
@@ -27,7 +27,7 @@ impl Random {
         self.below(times) == 0
     }
 
-    /// A source of its own, so that its user's draws do not shift anybody else's.
+    /// Derives an independent generator, whose use does not affect this one's sequence.
     pub fn fork(&mut self) -> Self {
         Self(self.any())
     }

@@ -49,7 +49,7 @@ fn replaced_file_is_the_old_or_the_new_one() {
             file.sync().await.unwrap();
             disk.rename("dir/facts.tmp", "dir/facts").await.unwrap();
         });
-        let found = disk.crash(seed).contents("dir/facts").expect("never gone");
+        let found = disk.crash(seed).contents("dir/facts").expect("the file always exists");
         assert!(found == b"old" || found == b"new one", "seed {seed}: {found:?}");
     }
 }
@@ -121,7 +121,7 @@ fn killed_process_loses_no_completed_write() {
     });
     let after = disk.kill(9);
     assert_eq!(after.contents("log"), Some(vec![1; BLOCK_BYTES]));
-    assert!(!after.is_durable("log"), "a power cut may still take it");
+    assert!(!after.is_durable("log"), "a power loss may still lose the file");
 }
 
 #[test]

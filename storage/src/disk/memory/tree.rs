@@ -1,11 +1,11 @@
-//! Folders: names as seen, names on stable storage, and the changes between.
+//! The in-memory directory tree: visible entries, entries on stable storage, and the changes in between.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use super::random::Random;
 
-/// What a name stands for. Numbers are never used again.
+/// An inode number. Numbers are never reused.
 pub(super) type Node = u64;
 
 pub(super) const ROOT: Node = 0;
@@ -16,7 +16,7 @@ struct Folder {
     durable: BTreeMap<String, Node>,
 }
 
-/// A change of names, as a journal holds it. `Move` covers creation (no source) and removal (no target).
+/// A journaled change of directory entries: a rename, a creation (no source) or a removal (no target).
 #[derive(Clone)]
 struct Move {
     node: Node,
@@ -120,8 +120,7 @@ impl Tree {
         Ok(())
     }
 
-    /// All changes made in this folder are on stable storage. A rename between two folders is whole
-    /// as soon as one of them is synced.
+    /// Fsyncs a directory. A rename between two directories becomes durable as soon as either is fsynced.
     pub(super) fn sync(&mut self, folder: Node) {
         let moves = std::mem::take(&mut self.moves);
         for change in moves {
@@ -133,7 +132,7 @@ impl Tree {
         }
     }
 
-    /// What a power cut leaves: in each folder, the changes up to some point.
+    /// The tree after a power loss: each directory keeps a prefix of its unsynced changes.
     pub(super) fn after_power_cut(&self, random: &mut Random) -> Self {
         let mut left = self.clone();
         let folders: Vec<Node> = left.folders.keys().copied().collect();
@@ -157,7 +156,7 @@ impl Tree {
         left
     }
 
-    /// Files that a name, seen or durable, still leads to.
+    /// Files that a visible or durable directory entry still refers to.
     pub(super) fn reachable(&self) -> BTreeSet<Node> {
         let named =
             self.folders.values().flat_map(|folder| folder.seen.values().chain(folder.durable.values()));
@@ -172,7 +171,7 @@ impl Tree {
         self.find(path).is_ok_and(|node| !self.moves.iter().any(|change| change.node == node))
     }
 
-    /// Every path, folders first.
+    /// All paths, with each directory before its content.
     pub(super) fn paths(&self) -> Vec<(String, Node)> {
         let mut found = vec![(String::new(), ROOT)];
         let mut at = 0;

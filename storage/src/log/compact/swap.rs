@@ -1,11 +1,11 @@
-//! A compacted segment takes the place of those that it was made of.
+//! Replaces a group of segments with the compacted segment built from them.
 //!
-//! New files are written as `.cleaned`. Once they are on stable storage, [`COMPACTED`] says so, and from then on the new
-//! ones count, whatever happens: they are renamed to `.swap`, the old ones lose their names, and `.swap` becomes the
-//! final name. A start goes on where a crash has interrupted this (`recovery/swaps.rs`).
+//! New files are written as `.cleaned`. Once they are fsynced, a line in the [`COMPACTED`] journal commits
+//! the swap. The new files are then renamed to `.swap`, the old ones to `.deleted`, and the `.swap` files to
+//! their final names. After a crash, recovery completes a committed swap (`recovery/swaps.rs`).
 //!
-//! Whoever reads an old file goes on reading it. Nobody opens one while names change, and who looked meanwhile looks
-//! again.
+//! A reader that has an old file open keeps reading it. No file is opened during the renames, and reads that
+//! overlapped them are repeated.
 
 use crate::Error;
 use crate::checkpoint::{CompactedSegment, parse_compacted, print_compacted, read_whole, write_atomically};
@@ -17,8 +17,8 @@ use crate::log::{Log, State};
 use crate::segment::{Latest, Segment};
 
 impl Log {
-    /// The new segment takes the place of the old ones. What fails before it is known to count leaves the old ones;
-    /// what fails later fences the log, and the next opening goes on from there.
+    /// Replaces `group` with the new segment. A failure before the swap can have been committed keeps the old
+    /// segments. A later failure fences the log, and the next open completes the swap.
     pub(super) async fn put_in_place(
         &self,
         group: &[Source],
@@ -35,7 +35,7 @@ impl Log {
         let new = Segment::sealed(group[0].base_offset, bytes, latest);
         let lines = self.journal_with(group, &new).await?;
         if let Err(error) = self.write_journal(&lines).await {
-            // Whether it counts nobody knows, unless nothing has changed.
+            // Unless the journal is provably unchanged, it is unknown whether the swap was committed.
             if self.read_journal().await.is_ok_and(|found| found != lines) && error.is_full() {
                 return Err(error);
             }
@@ -51,7 +51,7 @@ impl Log {
         self.write_journal(&done).await
     }
 
-    /// Names first, then what readers see.
+    /// Renames the files, then updates the in-memory state that readers see.
     async fn swap(&self, group: &[Source], new: Segment, now_ms: i64) -> Result<(), Error> {
         let base_offset = group[0].base_offset;
         let _swapping = self.begin(Activity::Swap).await?;
@@ -72,7 +72,7 @@ impl Log {
         Ok(())
     }
 
-    /// The log comes last: as long as it is not there, there is nothing.
+    /// Renames a segment's files. The `.log` comes last, because the others are ignored without it.
     async fn rename_all(&self, base_offset: i64, from: &str, to: &str) -> Result<(), Error> {
         for file in
             [SegmentFile::AbortedIndex, SegmentFile::TimeIndex, SegmentFile::OffsetIndex, SegmentFile::Log]
@@ -87,7 +87,7 @@ impl Log {
         Ok(())
     }
 
-    /// Lines of segments that are still there, and the new one.
+    /// The journal lines of the remaining segments, plus a pending line for the new one.
     async fn journal_with(&self, group: &[Source], new: &Segment) -> Result<Vec<CompactedSegment>, Error> {
         let (base_offset, next_offset) = (group[0].base_offset, group[group.len() - 1].next_offset);
         let mut lines = self.read_journal().await?;
@@ -108,7 +108,8 @@ impl Log {
         Ok(lines)
     }
 
-    /// What begins or ends beyond `offset` is cut back, and no longer what compaction has made.
+    /// Removes the journal lines of segments that extend beyond `offset`, because a truncation is about to
+    /// change them.
     pub(in crate::log) async fn disown_compacted(&self, offset: i64) -> Result<(), Error> {
         let mut lines = self.read_journal().await?;
         let count = lines.len();
@@ -131,7 +132,7 @@ impl Log {
 }
 
 impl State {
-    /// Fails if one of these has left the log.
+    /// Fails if one of these segments is no longer in the log.
     fn check_present(&self, group: &[Source]) -> Result<(), Error> {
         if let Some(gone) = group.iter().find(|source| self.segment(source.base_offset).is_none()) {
             let (start, end) = (self.start_offset, self.end_offset);
@@ -148,7 +149,7 @@ impl State {
                 .iter()
                 .zip(group)
                 .all(|(segment, old)| segment.base_offset == old.base_offset),
-            "nothing leaves the log while it is replaced"
+            "no segment may leave the log while it is being replaced"
         );
         for old in group {
             self.readers.forget(old.base_offset);

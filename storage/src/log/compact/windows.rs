@@ -1,4 +1,4 @@
-//! How compaction reads an old segment: a window at a time, and of that the batches that are whole and sound.
+//! Reads a source segment for compaction, one window at a time, and validates its batches.
 
 use std::rc::Rc;
 
@@ -12,13 +12,13 @@ use crate::disk::{BLOCK_BYTES, Class, File, Mode};
 use crate::format::{Damage, SegmentFile};
 use crate::log::Log;
 
-/// An old segment, read from front to back.
+/// A sequential reader of one source segment.
 pub(super) struct Windows {
     file: Rc<dyn File>,
     path: String,
     position: u32,
     end: u32,
-    /// No batch begins earlier.
+    /// The lowest valid base offset for the next batch.
     pub(super) expected: i64,
     next_offset: i64,
     read_bytes: usize,
@@ -39,7 +39,7 @@ impl Windows {
         })
     }
 
-    /// Begins with a batch, and holds at least one whole. None: that was all.
+    /// Reads the next window, which starts at a batch boundary. Returns `None` at the end of the segment.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         if self.position >= self.end {
             return Ok(None);
@@ -50,24 +50,24 @@ impl Windows {
         let read = self.file.read_at(start, wanted, Class::Background).await;
         let read = read.map_err(|error| Error::io(&self.path, error))?;
         if read.len() < wanted {
-            let found = format!("the file ends where {} bytes were flushed", self.end);
+            let found = format!("the file is shorter than the {} bytes that were flushed", self.end);
             return Err(Damage::new(start as usize + read.len(), found).at(&self.path));
         }
         Ok(Some(read.slice(head as usize..wanted)))
     }
 
     pub(super) fn advance(&mut self, walked: &Walked) -> Result<(), Error> {
-        self.position += u32::try_from(walked.bytes).expect("a part of a segment");
+        self.position += u32::try_from(walked.bytes).expect("a window's length fits in u32");
         self.expected = walked.next_offset;
         self.read_bytes = READ_BYTES.max(walked.wanted);
         let left = (self.end - self.position) as usize;
         let found = match &walked.found {
             Some(found) => Some(found.clone()),
             None if walked.wanted > left => {
-                Some(format!("a batch of {} bytes where {left} are left", walked.wanted))
+                Some(format!("batch of {} bytes exceeds the {left} bytes left in the segment", walked.wanted))
             }
             None if walked.next_offset > self.next_offset => {
-                Some(format!("offsets up to {} where {} is next", walked.next_offset, self.next_offset))
+                Some(format!("offsets extend to {}, beyond the next segment's base offset {}", walked.next_offset, self.next_offset))
             }
             None => None,
         };
@@ -75,19 +75,19 @@ impl Windows {
     }
 }
 
-/// How far a window was gone through.
+/// How much of a window was processed.
 pub(super) struct Walked {
-    /// Of whole batches.
+    /// Total size of the complete batches.
     bytes: usize,
-    /// What has to be read at once to have the next batch whole; 0: all was whole.
+    /// The read size needed to get the next batch in full, or 0 if no batch was incomplete.
     wanted: usize,
     next_offset: i64,
-    /// Enough was seen.
+    /// The callback stopped the scan.
     pub(super) is_stopped: bool,
     found: Option<String>,
 }
 
-/// Shows whole and sound batches to `each`, until it returns true.
+/// Passes each complete, valid batch to `each`, until it returns true.
 pub(super) fn walk(
     window: &[u8],
     expected: i64,
@@ -127,17 +127,17 @@ pub(super) fn walk(
 fn check(batch: &BatchView<'_>, expected: i64) -> Result<(), String> {
     batch.verify_crc().map_err(|error| error.to_string())?;
     if batch.base_offset() < expected || batch.last_offset() < batch.base_offset() {
-        return Err(format!("offset {} where {expected} is next", batch.base_offset()));
+        return Err(format!("batch starts at offset {}, expected at least {expected}", batch.base_offset()));
     }
     Ok(())
 }
 
-/// How long the batch here is, if enough of it is there to say.
+/// The size of the batch at the start of `rest` according to its length field, and at least one header.
 fn whole_bytes(rest: &[u8]) -> usize {
     let length = rest.get(LENGTH_OVERHEAD_BYTES - 4..LENGTH_OVERHEAD_BYTES);
-    let length = length.map_or(0, |length| i32::from_be_bytes(length.try_into().expect("four bytes")));
+    let length = length.map_or(0, |length| i32::from_be_bytes(length.try_into().expect("the slice has four bytes")));
     (LENGTH_OVERHEAD_BYTES + usize::try_from(length).unwrap_or(0)).max(HEADER_BYTES)
 }
 
-/// Bytes per read: some milliseconds of work.
+/// Bytes per read, which is a few milliseconds of work.
 const READ_BYTES: usize = 1 << 20;

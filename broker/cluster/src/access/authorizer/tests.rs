@@ -3,7 +3,7 @@ use protocol::messages::AccessControlEntryRecord;
 use super::*;
 use crate::access::{AclFilter, Network};
 
-/// `ALLOW User:alice READ TOPIC:LITERAL:orders 10.0.0.1`
+/// Parses an ACL written as `ALLOW User:alice READ TOPIC:LITERAL:orders 10.0.0.1`.
 fn acl(id: u64, text: &str) -> AccessControlEntryRecord {
     let words: Vec<&str> = text.split(' ').collect();
     let [permission, principal, operation, resource, host] = words[..] else { panic!("{text}") };
@@ -55,11 +55,11 @@ fn rules_hold_for_what_kafka_says_they_hold_for() {
     assert!(!may("User:alice", "1.2.3.4", Read, "order"));
     assert!(may("User:carol", "10.9.8.7", Write, "public"));
     assert!(!may("User:carol", "11.9.8.7", Write, "public"));
-    assert!(!may("User:eve", "10.9.8.7", Read, "orders"), "deny counts first");
+    assert!(!may("User:eve", "10.9.8.7", Read, "orders"), "DENY overrides ALLOW");
     assert!(!may("User:eve", "10.9.8.7", Write, "public"));
     assert!(
         !may("User:bob", "1.2.3.4", Read, "orders") && may("User:bob", "1.2.3.4", Read, "*a"),
-        "a prefix `*` is no wildcard"
+        "the prefix `*` is not a wildcard"
     );
     assert!(may("User:dan", "fe80::1", Read, "orders") && !may("User:dan", "fe80::1", Describe, "orders"));
     assert!(!may("User:dan", "fec0::1", Read, "orders"));
@@ -127,7 +127,7 @@ fn networks_are_read_and_refused_in_kafkas_words() {
     }
 }
 
-/// A generator of numbers, the same ones in each run.
+/// A deterministic random number generator.
 struct Random(u64);
 
 impl Random {
@@ -141,7 +141,8 @@ impl Random {
     }
 }
 
-/// Kafka's rules, said in the simplest way, over a list.
+/// Reference implementation of Kafka's rules over a plain list. Returns whether the operation is allowed and
+/// whether the topic has an ACL.
 fn by_list(
     list: &[AccessControlEntryRecord],
     who: &str,
@@ -217,7 +218,7 @@ fn index_and_list_agree_whatever_comes_and_goes() {
         }
         list.iter().for_each(|it| assert!(acls.remove(it.id)));
         assert_eq!(format!("{:?}", Acls::default()), format!("{acls:?}"));
-        assert!(!acls.know(Resource::topic("a")), "nothing is left");
+        assert!(!acls.know(Resource::topic("a")), "all ACLs were removed");
     }
 }
 

@@ -8,7 +8,7 @@ use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 use super::reader::{Flags, Reader};
 use super::unsupported;
 
-/// The class whose `[` has been taken. `depth`: how many more levels may be nested in it.
+/// Parses a class whose `[` has been consumed. `depth` is the remaining nesting allowance.
 pub(super) fn bracketed(reader: &mut Reader, depth: usize) -> Result<ClassUnicode, String> {
     let is_negated = reader.peek_raw(0) == Some('^') && reader.take_if('^');
     let mut set = members(reader, depth)?;
@@ -19,7 +19,7 @@ pub(super) fn bracketed(reader: &mut Reader, depth: usize) -> Result<ClassUnicod
     Ok(set)
 }
 
-/// Everything up to the closing bracket, which is not taken.
+/// Parses up to the closing bracket, which is not consumed.
 fn members(reader: &mut Reader, depth: usize) -> Result<ClassUnicode, String> {
     let depth = depth.checked_sub(1).ok_or_else(|| unsupported("such deep nesting"))?;
     let mut set: Option<ClassUnicode> = None;
@@ -62,7 +62,7 @@ fn lone_operator() -> String {
     unsupported("`&&` without an operand on each side")
 }
 
-/// One character, range or predefined class, whose first character has been taken.
+/// Parses one character, range or predefined class whose first character has been consumed.
 fn range(reader: &mut Reader, first: char) -> Result<ClassUnicode, String> {
     let mut low = first;
     if first == '\\' {
@@ -86,7 +86,7 @@ fn range(reader: &mut Reader, first: char) -> Result<ClassUnicode, String> {
     Ok(with_other_cases(low, high, reader.flags))
 }
 
-/// What a literal character matches.
+/// The set that a literal character matches.
 pub(super) fn single(char: char, flags: Flags) -> ClassUnicode {
     let upper = if flags.case_insensitive && flags.unicode_case { simple_upper(char) } else { char };
     let folded = if upper == char { char } else { simple_lower(upper) };
@@ -119,7 +119,8 @@ fn simple_lower(char: char) -> char {
     char.to_lowercase().next().unwrap_or(char)
 }
 
-/// `\d`, `\p{Alpha}` and the like; the backslash and `letter` have been taken. `None` for any other escape.
+/// Parses `\d`, `\p{Alpha}` and the like, after the backslash and `letter`. Returns `None` for any other
+/// escape.
 pub(super) fn predefined(reader: &mut Reader, letter: char) -> Result<Option<ClassUnicode>, String> {
     let is_unicode = reader.flags.unicode_classes;
     let mut set = match letter.to_ascii_lowercase() {
@@ -212,7 +213,7 @@ fn cased(members: &str, flags: Flags) -> ClassUnicode {
     })
 }
 
-/// From the members of a class in the syntax of `regex-syntax`.
+/// Builds a set from class members in the syntax of `regex-syntax`.
 fn known(members: &str) -> ClassUnicode {
     parse(members).expect("the classes in this file are valid")
 }
@@ -228,7 +229,7 @@ fn parse(members: &str) -> Option<ClassUnicode> {
     }
 }
 
-/// The set in the syntax of the target engine.
+/// Renders the set in the syntax of the target engine.
 pub(super) fn written(set: &ClassUnicode) -> String {
     let escaped = |char: char| format!(r"\x{{{:X}}}", u32::from(char));
     match set.ranges() {

@@ -15,7 +15,7 @@ pub(super) struct Flags {
 }
 
 pub(super) struct Reader {
-    /// In reverse order.
+    /// The unread characters, in reverse order.
     rest: Vec<char>,
     pub(super) flags: Flags,
 }

@@ -17,7 +17,7 @@ pub(super) fn translate(pattern: &str) -> Result<(String, Groups), String> {
 
 struct Translator {
     reader: Reader,
-    /// Those opened so far.
+    /// The groups opened so far.
     groups: Groups,
 }
 
@@ -38,7 +38,7 @@ impl Fragment {
 }
 
 impl Translator {
-    /// Up to a `)` or the end. `depth`: how many more levels may be nested.
+    /// Translates up to a `)` or the end. `depth` is the remaining nesting allowance.
     fn alternatives(&mut self, depth: usize) -> Result<Fragment, String> {
         let depth = depth.checked_sub(1).ok_or_else(|| unsupported("such deep nesting"))?;
         let mut all = self.sequence(depth)?;
@@ -62,7 +62,7 @@ impl Translator {
         Ok(all)
     }
 
-    /// What begins with `first`, which has been taken. `None` if it only sets flags.
+    /// Translates the atom that starts with `first`, already consumed. Returns `None` if it only sets flags.
     fn atom(&mut self, first: char, depth: usize) -> Result<Option<Fragment>, String> {
         let flags = self.reader.flags;
         Ok(Some(match first {
@@ -166,7 +166,7 @@ impl Translator {
         }))
     }
 
-    /// The name and the `>` after it.
+    /// Consumes a group name and the `>` after it.
     fn group_name(&mut self) -> Result<String, String> {
         let mut name = String::new();
         loop {
@@ -179,7 +179,7 @@ impl Translator {
         }
     }
 
-    /// Whether they end with `:`, which opens a group.
+    /// Parses inline flags. Returns whether they end with `:`, which opens a group.
     fn flags(&mut self) -> Result<bool, String> {
         let mut is_on = true;
         loop {
@@ -201,7 +201,7 @@ impl Translator {
         }
     }
 
-    /// The backslash has been taken.
+    /// Translates an escape whose backslash has been consumed.
     fn escape(&mut self) -> Result<Fragment, String> {
         let letter = self.reader.take_raw().ok_or("trailing backslash")?;
         if let Some(set) = classes::predefined(&mut self.reader, letter)? {

@@ -8,12 +8,12 @@ use crate::metadata::topics::directory::{UNASSIGNED, in_repair};
 
 const NODE: i32 = 1;
 const TOPIC: Uuid = Uuid::from_u64_pair(2, 2);
-/// Registered by this broker.
+/// `A` and `B` are registered by this broker.
 const A: Uuid = Uuid::from_u64_pair(1, 0xa);
 const B: Uuid = Uuid::from_u64_pair(1, 0xb);
 /// Not registered.
 const OLD: Uuid = Uuid::from_u64_pair(1, 0xc);
-/// Broker 2's.
+/// Registered by broker 2.
 const OTHER: Uuid = Uuid::from_u64_pair(1, 0xd);
 
 fn partition(leader: i32, isr: &[i32], directories: [Uuid; 2]) -> PartitionRecord {
@@ -171,7 +171,7 @@ fn a_replica_that_was_added_behind_a_snapshot_is_void() {
     let added = history(PartitionRecord { adding_replicas: vec![NODE], ..partition(2, &[2], [A, OTHER]) });
     let after = image(&added);
     assert_eq!(void_replicas(added.iter(), true, &after, NODE).len(), 1);
-    assert_eq!(void_replicas(added.iter(), false, &after, NODE).len(), 0, "a copy in progress goes on");
+    assert_eq!(void_replicas(added.iter(), false, &after, NODE).len(), 0, "replication in progress continues");
     let mut between = before.clone();
     missed_removals(&before, &after, NODE).iter().for_each(|record| between.apply(record, 9).unwrap());
     assert_eq!(*only(&between).replicas, [2]);

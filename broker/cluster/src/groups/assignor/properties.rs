@@ -1,4 +1,4 @@
-//! What holds of both assignors, whatever comes.
+//! Property tests for both assignors.
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -8,7 +8,7 @@ use protocol::ids::Uuid;
 use super::super::assignment::Assignment;
 use super::{Assignor, Subscriber, TopicSize};
 
-/// A small random number generator: the tests say which seed failed.
+/// A small seeded random number generator. Failures report the seed.
 struct Random(u64);
 
 impl Random {
@@ -88,7 +88,7 @@ impl World {
         self.members.iter_mut().zip(assigned).for_each(|(member, assigned)| member.has = assigned);
     }
 
-    /// Every partition that somebody is subscribed to has one owner, who is subscribed to it.
+    /// Every subscribed partition has exactly one owner, which subscribes to its topic.
     fn check_owners(&self, seed: u64) {
         let mut owned = BTreeSet::new();
         for member in &self.members {
@@ -105,7 +105,7 @@ impl World {
         assert_eq!(owned.len(), partitions as usize, "seed {seed}: partitions without owner");
     }
 
-    /// No move of one partition would make two members more even.
+    /// No single move would improve the balance between two members.
     fn check_balance(&self, seed: u64) {
         for giver in &self.members {
             for (topic, _) in giver.has.iter() {
@@ -117,7 +117,7 @@ impl World {
         }
     }
 
-    /// Of each topic, no two subscribers differ by more than one.
+    /// For each topic, the partition counts of its subscribers differ by at most one.
     fn check_ranges(&self, seed: u64) {
         for topic in self.topics.keys() {
             let subscribers = self.members.iter().filter(|it| it.topics.contains(topic));
@@ -152,7 +152,7 @@ fn uniform_gives_every_partition_to_one_and_evenly() {
             world.check_balance(seed);
             let before = world.all();
             world.assign(Assignor::Uniform);
-            assert_eq!(world.all(), before, "seed {seed}: moves without need");
+            assert_eq!(world.all(), before, "seed {seed}: partitions moved unnecessarily");
         });
     }
 }
@@ -168,7 +168,7 @@ fn range_gives_every_partition_to_one_and_each_topic_evenly() {
     }
 }
 
-/// With the same subscriptions nobody loses more than what it has above its new share.
+/// With identical subscriptions, a member loses only the partitions above its new quota.
 #[test]
 fn uniform_moves_no_more_than_it_must() {
     worlds(true, |world, seed| {
@@ -194,7 +194,7 @@ fn uniform_moves_no_more_than_it_must() {
     });
 }
 
-/// The measure is counted, not timed: what is timed fails on a busy machine.
+/// Does not measure time, because a timed test fails on a busy host.
 #[test]
 fn a_large_group_is_shared_out() {
     let topics: Vec<TopicSize> = (0..100).map(|at| (Uuid::from_u64_pair(1, at), 100)).collect();

@@ -1,14 +1,14 @@
-//! `range`: a range of each topic for each of its subscribers. It remembers nothing: who has which place depends on names
-//! alone, and those of static members outlive a restart.
+//! The `range` assignor: each subscriber gets a range of each topic. It is stateless: the order depends only
+//! on ids, and a static member's instance id survives a restart.
 
 use super::super::assignment::Assignment;
 use super::{Subscriber, TopicSize, places};
 
-/// How far a topic is shared out.
+/// The progress of assigning one topic.
 #[derive(Clone, Copy, Default)]
 struct Share {
     subscribers: i32,
-    /// Subscribers that get one partition more than the others, as far as they did not come by yet.
+    /// How many of the remaining subscribers get one extra partition.
     longer: i32,
     next: i32,
 }
@@ -37,7 +37,7 @@ pub(super) fn assign(topics: &[TopicSize], subscribers: &[Subscriber<'_>]) -> Ve
     assigned
 }
 
-/// Static members first, by instance, then the others by member id.
+/// Static members first, by instance id, then the others by member id.
 fn in_turn(subscribers: &[Subscriber<'_>]) -> Vec<usize> {
     let mut turn: Vec<usize> = (0..subscribers.len()).collect();
     turn.sort_unstable_by_key(|&at| {

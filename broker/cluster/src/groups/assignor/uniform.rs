@@ -1,5 +1,5 @@
-//! `uniform`: everybody has the same number of partitions, as far as subscriptions allow; and as much of what they had as
-//! that allows.
+//! The `uniform` assignor: balances partition counts as far as subscriptions allow, and within that keeps as
+//! much of the previous assignment as possible.
 
 mod mixed;
 
@@ -18,7 +18,7 @@ pub(super) fn assign(topics: &[TopicSize], subscribers: &[Subscriber<'_>]) -> Ve
     }
 }
 
-/// All are subscribed to the same.
+/// Assigns for members that all have the same subscription.
 fn alike(topics: &[TopicSize], subscribers: &[Subscriber<'_>]) -> Vec<Assignment> {
     let mut kept = Kept::new(topics);
     let mut shares: Vec<Vec<(usize, i32)>> =
@@ -26,7 +26,7 @@ fn alike(topics: &[TopicSize], subscribers: &[Subscriber<'_>]) -> Vec<Assignment
     let total: usize = kept.owners.iter().map(Vec::len).sum();
     let (least, mut longer) = (total / subscribers.len(), total % subscribers.len());
     let mut free = kept.free();
-    // Who had more than the least goes on having one more, as long as there are such places.
+    // Members that had more than the minimum keep one extra partition, while extras remain.
     let mut quotas = vec![least; shares.len()];
     for (quota, share) in quotas.iter_mut().zip(&mut shares) {
         if share.len() > least && longer > 0 {
@@ -47,7 +47,7 @@ fn alike(topics: &[TopicSize], subscribers: &[Subscriber<'_>]) -> Vec<Assignment
 
 const NOBODY: u32 = u32::MAX;
 
-/// Whose each partition is, by the place of its topic.
+/// The owner of each partition, by topic index.
 struct Kept<'a> {
     topics: &'a [TopicSize],
     owners: Vec<Vec<u32>>,
@@ -59,7 +59,7 @@ impl<'a> Kept<'a> {
         Self { topics, owners: topics.iter().map(nobody).collect() }
     }
 
-    /// What a subscriber can go on having: what still is there, that it is subscribed to, and that nobody has.
+    /// Claims the subscriber's previous partitions that still exist, are still subscribed to and are unowned.
     fn keep(&mut self, owner: u32, subscriber: &Subscriber<'_>) -> Vec<(usize, i32)> {
         let mut share = Vec::with_capacity(subscriber.has.partition_count());
         for (topic, partitions) in subscriber.has.iter() {
@@ -78,7 +78,7 @@ impl<'a> Kept<'a> {
         share
     }
 
-    /// What is nobody's.
+    /// The unowned partitions.
     fn free(&self) -> Vec<(usize, i32)> {
         let topics = self.owners.iter().enumerate();
         let free = topics.flat_map(|(place, owners)| {

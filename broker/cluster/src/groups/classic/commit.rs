@@ -1,4 +1,4 @@
-//! Who may commit offsets in the name of a classic group.
+//! Validation of offset commits for a classic group.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::OffsetCommitRequest;
@@ -14,7 +14,7 @@ impl ClassicGroup {
     ) -> Result<(), ErrorCode> {
         let generation = request.generation_id_or_member_epoch;
         let instance = request.group_instance_id.as_deref();
-        // Without a generation: an administrator, or a consumer that assigns its partitions itself.
+        // No generation: an admin client, or a consumer with manual assignment.
         if generation < 0 && self.is_empty() {
             return Ok(());
         }
@@ -25,7 +25,7 @@ impl ClassicGroup {
         if generation != self.generation {
             return Err(ErrorCode::ILLEGAL_GENERATION);
         }
-        // It has joined, but may not yet own what it commits.
+        // The member has joined but may not yet own the partitions that it commits.
         if self.state == State::CompletingRebalance {
             return Err(ErrorCode::REBALANCE_IN_PROGRESS);
         }
@@ -33,7 +33,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Whether that is a member now, and the one that its instance's name stands for.
+    /// Checks that the member exists and, if it is static, that it is the current member of its instance id.
     pub(super) fn known(&self, member: &str, instance: Option<&str>) -> Result<(), ErrorCode> {
         if let Some(instance) = instance {
             match self.instances.get(instance) {

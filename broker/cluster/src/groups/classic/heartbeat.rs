@@ -1,4 +1,4 @@
-//! Heartbeat.
+//! Heartbeat for a classic group.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::HeartbeatRequest;
@@ -19,7 +19,7 @@ impl ClassicGroup {
         self.heard_of(&request.member_id, turn);
         match self.state {
             State::PreparingRebalance => Err(ErrorCode::REBALANCE_IN_PROGRESS),
-            // Who has joined may be heard of before it asks for its assignment.
+            // A member that has joined may send heartbeats before its SyncGroup.
             _ => Ok(()),
         }
     }

@@ -1,4 +1,4 @@
-//! JoinGroup.
+//! JoinGroup for a classic group.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::join_group_response::JoinGroupResponseMember;
@@ -11,13 +11,14 @@ use crate::groups::name::Name;
 use crate::groups::turn::Turn;
 use crate::groups::{Asked, Reply};
 
-/// How long a new member waits for the others. Before it is answered it cannot be heard of, and nobody would notice that it is
-/// gone.
+/// How long a new member waits for the others. It cannot send heartbeats before it gets a response, so its
+/// failure would otherwise go unnoticed.
 const NEW_MEMBER_JOIN_TIMEOUT_MS: i32 = 5 * 60_000;
 
-/// From this version on one must come back with the id that one was given: who only tried is then no member.
+/// From this version on a new member must rejoin with the id that it was issued, so an abandoned attempt
+/// creates no member.
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;
-/// From this version on a leader can be told that there is nothing to assign.
+/// From this version on the response can direct the leader to skip the assignment.
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
 impl ClassicGroup {
@@ -53,7 +54,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether the log could still hold what the members say of themselves.
+    /// Whether the members' metadata would still fit in a record, and the pending members stay within their
+    /// limit.
     fn can_keep(&self, request: &JoinGroupRequest) -> bool {
         let others = self.members.values().filter(|member| *member.id != *request.member_id);
         let known: usize = others.map(|member| member.protocols.bytes()).sum();
@@ -62,7 +64,7 @@ impl ClassicGroup {
         known.saturating_add(asked) <= GROUP_BYTES_MAX && is_waited_for
     }
 
-    /// Whether there would still be a protocol that all members can do.
+    /// Whether all members would still have a protocol in common.
     fn supports(&self, request: &JoinGroupRequest) -> bool {
         if self.is_empty() {
             return !request.protocol_type.is_empty() && !request.protocols.is_empty();
@@ -91,7 +93,7 @@ impl ClassicGroup {
     fn join_again(&mut self, asked: &Asked<JoinGroupRequest>, turn: &mut Turn<'_>) {
         let request = &asked.request;
         if let Some((id, _)) = self.expected.get_key_value(&*request.member_id) {
-            // Kafka: nobody with an instance's name is given an id beforehand.
+            // Kafka: a static member is never issued a pending member id.
             match request.group_instance_id {
                 Some(_) => refuse(asked, &request.member_id, ErrorCode::UNKNOWN_SERVER_ERROR, turn),
                 None => self.join_as(id.clone(), asked, turn),
@@ -104,7 +106,7 @@ impl ClassicGroup {
         let is_leader = self.is_leader(&request.member_id);
         let is_unchanged = self.members[&*request.member_id].protocols == Protocols::new(&request.protocols);
         match self.state {
-            // It did not get the answer, or is a follower who makes sure.
+            // The member missed the response, or is a follower that is only confirming.
             State::CompletingRebalance if is_unchanged => {
                 let members = if is_leader { self.told_members() } else { Vec::new() };
                 self.tell(asked, members, turn);
@@ -117,7 +119,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The current generation, without a rebalance.
+    /// Responds with the current generation, without a rebalance.
     fn tell(
         &self,
         asked: &Asked<JoinGroupRequest>,
@@ -136,7 +138,7 @@ impl ClassicGroup {
             forming.has_newcomer = true;
         }
         self.add(new_member(id.clone(), asked));
-        let member = self.members.get_mut(&id).expect("it was added");
+        let member = self.members.get_mut(&id).expect("the member was just added");
         let due = turn.after(NEW_MEMBER_JOIN_TIMEOUT_MS);
         Self::watch(&self.id, &id, &mut member.session, due, turn.timers);
         self.rebalance(turn);
@@ -149,14 +151,16 @@ impl ClassicGroup {
         member.rebalance_timeout_ms = rebalance_timeout_ms(asked);
         member.session_timeout_ms = request.session_timeout_ms;
         let parked = Parked { ticket: asked.ticket, version: asked.version };
-        // It asks a second time: nobody waits for the first answer, but no request stays without one.
+        // A repeated JoinGroup: the client no longer waits for the first response, but every request must get
+        // one.
         if let Some(first) = member.joining.replace(parked) {
             let response = refusal(&request.member_id, ErrorCode::REBALANCE_IN_PROGRESS);
             turn.answer(first.ticket, Reply::JoinGroup(response));
         }
     }
 
-    /// An instance is back, under a new id. If what it can do changes nothing, it takes over what its former self had.
+    /// Replaces a static member that rejoins with a new member id. If the selected protocol is unchanged, it
+    /// keeps its assignment.
     fn replace_static(
         &mut self,
         current: &Name,
@@ -165,7 +169,7 @@ impl ClassicGroup {
         turn: &mut Turn<'_>,
     ) {
         let leader_before = self.leader.clone();
-        let mut former = self.members.remove(current).expect("an instance is a member");
+        let mut former = self.members.remove(current).expect("an instance id maps to a member");
         fence(&mut former, turn);
         if self.is_leader(current) {
             self.leader = Some(id.clone());
@@ -181,7 +185,7 @@ impl ClassicGroup {
             State::Stable if self.selected() == self.protocol => {
                 self.subscribed = self.subscriptions();
                 turn.record(self.settled());
-                let member = self.members.get_mut(&id).expect("it was added");
+                let member = self.members.get_mut(&id).expect("the member was just added");
                 member.joining = None;
                 let is_leader = self.is_leader(&id);
                 let mut response = self.joined(&id);
@@ -189,7 +193,8 @@ impl ClassicGroup {
                     response.skip_assignment = is_leader;
                     response.members = if is_leader { self.told_members() } else { Vec::new() };
                 } else {
-                    // A leader would assign, and a stable group would not heed it: it is not told that it leads.
+                    // A leader would compute an assignment that a stable group ignores, so report the
+                    // previous leader id.
                     response.leader = leader_before.as_deref().unwrap_or_default().to_owned();
                 }
                 turn.answer(asked.ticket, Reply::JoinGroup(response));
@@ -209,7 +214,7 @@ impl ClassicGroup {
         }
     }
 
-    /// All members as their leader is told.
+    /// The member list for the leader's JoinGroup response.
     pub(super) fn told_members(&self) -> Vec<JoinGroupResponseMember> {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let member = |member: &Member| JoinGroupResponseMember {
@@ -221,7 +226,7 @@ impl ClassicGroup {
     }
 }
 
-/// The ids that Kafka gives: what the member calls itself, and 128 random bits.
+/// A member id in Kafka's format: the instance id or client id, followed by a random UUID.
 fn fresh_member_id(asked: &Asked<JoinGroupRequest>) -> Name {
     let prefix = asked.request.group_instance_id.as_deref().unwrap_or(&asked.client.id);
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
@@ -243,7 +248,7 @@ fn new_member(id: Name, asked: &Asked<JoinGroupRequest>) -> Member {
     }
 }
 
-// Kafka: version 0 knows only one timeout.
+// Kafka: version 0 has only the session timeout.
 pub(in crate::groups) fn rebalance_timeout_ms(asked: &Asked<JoinGroupRequest>) -> i32 {
     match asked.version {
         0 => asked.request.session_timeout_ms,

@@ -1,4 +1,4 @@
-//! LeaveGroup.
+//! LeaveGroup for a classic group.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::leave_group_request::MemberIdentity;
@@ -7,7 +7,7 @@ use super::{ClassicGroup, State};
 use crate::groups::turn::Turn;
 
 impl ClassicGroup {
-    /// What comes of it for each.
+    /// Returns one result per leaving member.
     pub(in crate::groups) fn leave(
         &mut self,
         leaving: &[MemberIdentity],
@@ -23,7 +23,7 @@ impl ClassicGroup {
     fn leave_one(&mut self, leaving: &MemberIdentity, turn: &mut Turn<'_>) -> Result<(), ErrorCode> {
         let instance = leaving.group_instance_id.as_deref();
         if leaving.member_id.is_empty() {
-            // An administrator takes out an instance, whoever it is now.
+            // An admin client removes a static member by its instance id alone.
             let current = instance.and_then(|instance| self.instances.get(instance)).cloned();
             let current = current.ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
             self.expel(&current, turn);

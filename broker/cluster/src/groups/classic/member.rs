@@ -12,7 +12,7 @@ use crate::machine::Ticket;
 #[derive(Debug)]
 pub(in crate::groups) struct Member {
     pub(in crate::groups) id: Name,
-    /// A static member's name, which outlives its ids.
+    /// A static member's `group.instance.id`, which outlives its member ids.
     pub(in crate::groups) instance: Option<Box<str>>,
     pub(in crate::groups) client: Client,
     pub(in crate::groups) rebalance_timeout_ms: i32,
@@ -20,29 +20,29 @@ pub(in crate::groups) struct Member {
     pub(in crate::groups) protocols: Protocols,
     pub(in crate::groups) assignment: Bytes,
     pub(super) session: Alarm,
-    /// Its JoinGroup waits for the others.
+    /// The parked JoinGroup, waiting for the other members.
     pub(super) joining: Option<Parked>,
-    /// Its SyncGroup waits for the leader.
+    /// The parked SyncGroup, waiting for the leader.
     pub(super) syncing: Option<Ticket>,
-    /// It joined this generation and has not asked for its assignment.
+    /// The member joined this generation and has not sent SyncGroup yet.
     pub(super) owes_sync: bool,
-    /// It has never been told its id: it cannot send heartbeats.
+    /// The member has not received its id yet, so it cannot send heartbeats.
     pub(super) is_new: bool,
 }
 
-/// A JoinGroup that is not answered yet.
+/// A JoinGroup that is waiting for its response.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Parked {
     pub(super) ticket: Ticket,
     pub(super) version: i16,
 }
 
-/// What a member can do, best liked first.
+/// The protocols that a member supports, with their metadata, in order of preference.
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::groups) struct Protocols(Box<[(Box<str>, Bytes)]>);
 
 impl Protocols {
-    /// One that is named twice counts once, as first named.
+    /// If a protocol is repeated, the first entry wins.
     pub(super) fn new(asked: &[JoinGroupRequestProtocol]) -> Self {
         let mut protocols: Vec<(Box<str>, Bytes)> = Vec::with_capacity(asked.len());
         for protocol in asked {
@@ -65,14 +65,14 @@ impl Protocols {
         self.0.iter().map(|(name, metadata)| name.len() + metadata.len()).sum()
     }
 
-    /// Empty if it is none of them.
+    /// The metadata for a protocol, empty if the member does not support it.
     pub(in crate::groups) fn metadata(&self, name: &str) -> Bytes {
         self.0.iter().find(|(known, _)| &**known == name).map_or(Bytes::new(), |(_, it)| it.clone())
     }
 }
 
 impl Member {
-    /// As the log remembers it: with the one protocol that the group had settled on.
+    /// Restores a member from the log, which keeps only the group's selected protocol.
     pub(super) fn restored(it: &MemberMetadata, protocol: &str) -> Self {
         // Kafka: version 0 of the record had no rebalance timeout.
         let rebalance_timeout_ms = match it.rebalance_timeout {

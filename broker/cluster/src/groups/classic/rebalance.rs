@@ -1,4 +1,4 @@
-//! A classic group from one generation to the next: all join, a leader assigns, all learn what is theirs.
+//! The rebalance of a classic group: members join, the leader assigns, and members receive their assignments.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::JoinGroupResponse;
@@ -12,7 +12,7 @@ use crate::groups::turn::Turn;
 use crate::machine::Uptime;
 
 impl ClassicGroup {
-    /// Someone came, went, or wants something else.
+    /// Starts or continues a rebalance after a member joined, left or changed its protocols.
     pub(super) fn rebalance(&mut self, turn: &mut Turn<'_>) {
         match self.state {
             State::PreparingRebalance => self.go_on_if_all_joined(turn),
@@ -45,7 +45,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The members have had their time to join.
+    /// Handles the timer of the join phase.
     pub(in crate::groups) fn joining_rings(&mut self, at: Uptime, turn: &mut Turn<'_>) {
         let timer = Timer::Join(self.id.clone());
         if !self.joining.rings(at, turn.now, turn.timers, timer) || self.state != State::PreparingRebalance {
@@ -62,7 +62,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The members have had their time to ask for their assignments; who did not is gone.
+    /// Handles the timer of the sync phase: removes the members that sent no SyncGroup.
     pub(in crate::groups) fn syncing_rings(&mut self, at: Uptime, turn: &mut Turn<'_>) {
         let timer = Timer::Sync(self.id.clone());
         let rings = self.syncing.rings(at, turn.now, turn.timers, timer);
@@ -79,7 +79,7 @@ impl ClassicGroup {
         }
     }
 
-    /// A member, or one to be, was not heard of for its session timeout.
+    /// Handles the session timer of a member or pending member.
     pub(in crate::groups) fn session_rings(&mut self, id: &Name, at: Uptime, turn: &mut Turn<'_>) {
         let timer = || Timer::Session { group: self.id.clone(), member: id.clone() };
         if let Some(alarm) = self.expected.get_mut(id) {
@@ -96,7 +96,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The member is no more, which it learns if it waits for an answer.
+    /// Removes a member and fails its parked requests.
     pub(super) fn expel(&mut self, id: &str, turn: &mut Turn<'_>) {
         self.expected.remove(id);
         let Some(mut member) = self.members.remove(id) else { return };
@@ -130,7 +130,8 @@ impl ClassicGroup {
         self.expected.is_empty() && self.members.values().all(|member| member.joining.is_some())
     }
 
-    /// The next generation begins with those who have joined, and with static members, who may be away for a while.
+    /// Starts the next generation with the members that have joined and all static members, which may be
+    /// absent for a while.
     fn end_joining(&mut self, turn: &mut Turn<'_>) {
         self.joining.stop();
         self.forming = None;
@@ -157,7 +158,7 @@ impl ClassicGroup {
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             let members = if self.is_leader(&id) { self.told_members() } else { Vec::new() };
             let response = JoinGroupResponse { members, ..self.joined(&id) };
-            let member = self.members.get_mut(&id).expect("it is among the members");
+            let member = self.members.get_mut(&id).expect("the id was taken from the members");
             member.is_new = false;
             member.owes_sync = true;
             if let Some(parked) = member.joining.take() {
@@ -169,7 +170,8 @@ impl ClassicGroup {
         self.syncing.set(due, turn.timers, || Timer::Sync(self.id.clone()));
     }
 
-    /// The leader stays the one it is if it has joined. False if nobody has.
+    /// Keeps the leader if it has joined, and otherwise elects a member that has. Returns false if none has
+    /// joined.
     fn elect_among_joined(&mut self) -> bool {
         let has_joined = |id: &Name| self.members.get(id).is_some_and(|member| member.joining.is_some());
         if self.leader.as_ref().is_some_and(has_joined) {
@@ -182,8 +184,8 @@ impl ClassicGroup {
         is_elected
     }
 
-    /// Of the protocols that all can do, the one that most like best; of several, the one that the first of the members likes
-    /// best. `None` without members.
+    /// Selects the common protocol that most members prefer. The first member's order breaks ties. `None`
+    /// without members.
     pub(super) fn selected(&self) -> Option<Box<str>> {
         let first = self.members.values().next()?;
         let by_all = |name: &str| self.members.values().all(|member| member.protocols.contains(name));

@@ -1,4 +1,4 @@
-//! SyncGroup.
+//! SyncGroup for a classic group.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,8 @@ impl ClassicGroup {
         if self.state == State::Stable {
             return turn.answer(asked.ticket, Reply::SyncGroup(response));
         }
-        // It asks a second time: nobody waits for the first answer, but no request stays without one.
+        // A repeated SyncGroup: the client no longer waits for the first response, but every request must get
+        // one.
         refuse_parked(member, ErrorCode::REBALANCE_IN_PROGRESS, turn);
         member.syncing = Some(asked.ticket);
         if is_leader {
@@ -34,7 +35,7 @@ impl ClassicGroup {
             if assigned <= GROUP_BYTES_MAX {
                 self.settle(request, turn);
             } else {
-                // Kafka: what could not be written is tried once more.
+                // Kafka: an assignment that cannot be written triggers another rebalance.
                 self.refuse_syncs(ErrorCode::UNKNOWN_SERVER_ERROR, turn);
                 self.prepare(turn);
             }
@@ -61,20 +62,21 @@ impl ClassicGroup {
         }
     }
 
-    /// The leader has assigned: the generation is settled. Members that it left out get nothing.
+    /// Stores the leader's assignment and makes the group stable. Members that it omits get an empty
+    /// assignment.
     fn settle(&mut self, request: &SyncGroupRequest, turn: &mut Turn<'_>) {
         let given: BTreeMap<&str, &Bytes> =
             request.assignments.iter().map(|it| (&*it.member_id, &it.assignment)).collect();
         for member in self.members.values_mut() {
             member.assignment = given.get(&*member.id).map_or(Bytes::new(), |&assignment| assignment.clone());
         }
-        // Kafka: the time in the record is still that at which the generation began.
+        // Kafka: the record's timestamp remains the start of the generation.
         self.state = State::Stable;
         turn.record(self.settled());
         turn.tally.classic_rebalances += 1;
         for id in self.members.keys().cloned().collect::<Vec<Name>>() {
             let response = self.assigned(&id);
-            let member = self.members.get_mut(&id).expect("it is among the members");
+            let member = self.members.get_mut(&id).expect("the id was taken from the members");
             if let Some(ticket) = member.syncing.take() {
                 turn.answer(ticket, Reply::SyncGroup(response));
                 self.heard_of(&id, turn);
@@ -91,10 +93,10 @@ impl ClassicGroup {
         }
     }
 
-    /// The generation ends before it is settled.
+    /// Abandons the generation: clears the assignments and fails the parked SyncGroup requests.
     pub(super) fn refuse_syncs(&mut self, error: ErrorCode, turn: &mut Turn<'_>) {
         for id in self.members.keys().cloned().collect::<Vec<Name>>() {
-            let member = self.members.get_mut(&id).expect("it is among the members");
+            let member = self.members.get_mut(&id).expect("the id was taken from the members");
             member.assignment = Bytes::new();
             if refuse_parked(member, error, turn) {
                 self.heard_of(&id, turn);
@@ -103,7 +105,7 @@ impl ClassicGroup {
     }
 }
 
-/// Whether it did wait.
+/// Fails the member's parked SyncGroup. Returns whether there was one.
 pub(super) fn refuse_parked(member: &mut Member, error: ErrorCode, turn: &mut Turn<'_>) -> bool {
     let Some(ticket) = member.syncing.take() else { return false };
     turn.answer(ticket, Reply::SyncGroup(refusal(error)));

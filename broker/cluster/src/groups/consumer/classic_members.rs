@@ -1,5 +1,5 @@
-//! Members of the classic protocol in a consumer group: their generation is the member's epoch, and whenever there is
-//! something to give up or to get they are told that a rebalance is under way, to which they answer by joining again.
+//! Classic-protocol members of a consumer group. Their generation is the member epoch. Whenever they must
+//! revoke or receive partitions, they get REBALANCE_IN_PROGRESS and rejoin.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
@@ -108,7 +108,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// It must be able to do something that all the others of its kind can.
+    /// The joining member must have a protocol in common with all other classic members.
     fn check_protocols(&self, request: &JoinGroupRequest) -> Result<(), Refusal> {
         let mut others = self.members.values().filter(|member| member.is_classic());
         let is_common =
@@ -188,7 +188,7 @@ impl ConsumerGroup {
             }
     }
 
-    /// Something that it shall have is still another's.
+    /// Whether a partition of the member's target is still owned by another member.
     fn waits_for_others(&self, member: &Member) -> bool {
         let target = self.target.members.get(&member.id).into_iter().flat_map(|target| target.iter());
         target.into_iter().any(|(topic, partitions)| {
@@ -196,7 +196,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// What comes of it for each.
+    /// Returns one result per leaving member.
     pub(in crate::groups) fn leave(
         &self,
         leaving: &[MemberIdentity],
@@ -207,7 +207,7 @@ impl ConsumerGroup {
         for identity in leaving {
             let found = match identity.group_instance_id.as_deref() {
                 None => self.known_member(&identity.member_id),
-                // An administrator knows the instance and not its member.
+                // An admin client knows only the instance id.
                 Some(instance) if identity.member_id.is_empty() => {
                     self.instance(instance).ok_or_else(|| Refusal::new(ErrorCode::UNKNOWN_MEMBER_ID, ""))
                 }
@@ -254,7 +254,7 @@ fn first_protocol(member: &Member) -> &str {
 
 fn subscription(request: &JoinGroupRequest) -> Result<ConsumerProtocolSubscription, Refusal> {
     let first = request.protocols.first().map(|protocol| parse_subscription(&protocol.metadata));
-    // Kafka answers nothing at all.
+    // Kafka sends no response at all in this case.
     first.and_then(Result::ok).ok_or_else(|| {
         Refusal::new(ErrorCode::INCONSISTENT_GROUP_PROTOCOL, "the embedded consumer protocol is malformed")
     })
@@ -293,7 +293,7 @@ fn said(
     }
 }
 
-/// What the member says to have, of topics that there are.
+/// The partitions that the member reports owning, without unknown topics.
 fn owned(subscription: &ConsumerProtocolSubscription, topics: &Topics) -> Vec<TopicPartitions> {
     let known = subscription.owned_partitions.iter().filter_map(|it| {
         let topic_id = topics.by_name(&it.topic)?.id;

@@ -1,5 +1,5 @@
-//! A group changes its protocol while its members live: with the first member that speaks the consumer protocol it becomes a
-//! consumer group, with the last one's leaving a classic group again.
+//! Online migration between group protocols. A classic group is upgraded when the first consumer-protocol
+//! member joins, and downgraded when the last one leaves.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ use crate::groups::timers::Wait;
 use crate::groups::turn::Turn;
 use crate::metadata::Topics;
 
-/// The consumer group that a classic group becomes, as its records will make it.
+/// Writes the records that upgrade a classic group, and returns the consumer group that they will produce.
 pub(super) fn upgraded(
     classic: &mut ClassicGroup,
     id: &Name,
@@ -55,7 +55,7 @@ pub(super) fn upgraded(
              before re-attempting the upgrade",
         ),
     })?;
-    // Who waits for the others of its generation would wait for ever.
+    // Parked requests would otherwise never complete.
     classic.answer_all(ErrorCode::REBALANCE_IN_PROGRESS, turn);
     turn.record(classic.gone());
     let from = turn.records.len();
@@ -78,14 +78,14 @@ fn write(id: &Name, generation: i32, members: &[(Member, Assignment)], turn: &mu
     turn.records.extend(members.iter().map(|(member, _)| records::member(id, member)));
     turn.record(records::epoch(id, generation, hash));
     turn.records.extend(members.iter().map(|(member, target)| records::target(id, &member.id, target)));
-    // The first target of its own need not wait.
+    // Timestamp 0, so that the first new target is not delayed by the assignment interval.
     turn.record(records::target_epoch(id, generation, 0));
     turn.records.extend(members.iter().map(|(member, _)| records::assigned(id, member)));
 }
 
 enum Obstacle {
     Malformed,
-    /// What it told its consumers would be lost.
+    /// The assignor's user data would be lost.
     CustomAssignor,
 }
 
@@ -101,7 +101,7 @@ fn member_of(
     topics: &Topics,
 ) -> Result<(Member, Assignment), Obstacle> {
     let target = assignment_of(&classic.assignment, topics)?;
-    // A group that has not chosen yet has nothing but what its members offer.
+    // Without a selected protocol, use the member's preferred one.
     let first = || classic.protocols.iter().next().map_or(Default::default(), |(_, it)| it.clone());
     let subscription =
         parse_subscription(&group.protocol().map_or_else(first, |name| classic.protocols.metadata(name)))?;
@@ -154,7 +154,7 @@ fn assignment_of(bytes: &[u8], topics: &Topics) -> Result<Assignment, Obstacle> 
     Ok(known.collect())
 }
 
-/// As members of the classic protocol read it; topics that are gone are left out.
+/// Encodes an assignment in the classic consumer protocol, without deleted topics.
 pub(super) fn embedded<'a>(
     parts: impl Iterator<Item = (protocol::ids::Uuid, Vec<i32>)> + 'a,
     version: i16,
@@ -174,13 +174,14 @@ impl ConsumerGroup {
         left > 0 && classic == left && allows_downgrade(left, settings)
     }
 
-    /// A static member of the classic protocol takes the place of the last that spoke the consumer protocol.
+    /// Whether the group downgrades when a static classic member replaces its last consumer-protocol member.
     pub(super) fn can_downgrade_replacing(&self, replaced: &Member, settings: &GroupSettings) -> bool {
         let is_last = !replaced.is_classic() && self.classic_members == self.members.len() - 1;
         is_last && allows_downgrade(self.members.len(), settings)
     }
 
-    /// Writes the group as a classic group with who is left, and with `joining` in the place of its instance's member.
+    /// Rewrites the group as a classic group of the remaining members. `joining` replaces the member with its
+    /// instance id.
     pub(super) fn downgrade(
         &self,
         gone: &[&Member],
@@ -189,7 +190,7 @@ impl ConsumerGroup {
         turn: &mut Turn<'_>,
     ) {
         let replaced = joining.and_then(|it| self.instances.get(it.instance()?));
-        // The one that was replaced has ended already.
+        // The replaced member's tombstones have already been written.
         let now = |id| if Some(id) == replaced { joining.map_or(id, |joining| &joining.id) } else { id };
         let ending: Vec<&Name> = self.members.keys().map(now).collect();
         self.gone_with(&ending, &mut turn.records);
@@ -238,7 +239,7 @@ fn allows_downgrade(members: usize, settings: &GroupSettings) -> bool {
     settings.consumer_migration_policy.allows_downgrade() && has_room
 }
 
-/// What all can do and most like best.
+/// The common protocol that most members prefer.
 fn common_protocol(members: &[&Member]) -> String {
     let can = |member: &&Member, name: &str| member.protocols().iter().any(|it| it.name == name);
     let mut votes: BTreeMap<&str, usize> = BTreeMap::new();

@@ -13,7 +13,7 @@ use super::target::preferred_assignor;
 use crate::groups::settings::GroupSettings;
 use crate::metadata::{Image, Topics};
 
-/// Kafka: of the classic protocol or the consumer protocol.
+/// Kafka's member type codes: classic, then consumer.
 const TYPES: [i8; 2] = [0, 1];
 
 impl ConsumerGroup {
@@ -54,7 +54,7 @@ impl ConsumerGroup {
     }
 }
 
-/// Topics that are gone are left out.
+/// Omits deleted topics.
 fn described(parts: impl Iterator<Item = (Uuid, Vec<i32>)>, topics: &Topics) -> Described {
     let named = parts.filter_map(|(topic_id, partitions)| {
         let topic_name = topics.by_id(topic_id)?.name.to_string();

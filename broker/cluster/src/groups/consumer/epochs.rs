@@ -1,4 +1,5 @@
-//! The group's epoch: it grows when members come, go or change their minds, and when their topics change.
+//! The group epoch, which grows when members join, leave or change their subscriptions, and when their topics
+//! change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +8,7 @@ use super::{ConsumerGroup, records};
 use crate::groups::turn::Turn;
 
 impl ConsumerGroup {
-    /// The epoch after a member changed from `old` to `new`. Whether topics changed is looked at once for each image.
+    /// The group epoch after a member changes from `old` to `new`. Topic metadata is checked once per image.
     pub(super) fn next_epoch(
         &self,
         is_new_epoch: bool,
@@ -15,7 +16,7 @@ impl ConsumerGroup {
         turn: &mut Turn<'_>,
     ) -> i32 {
         let (offset, epoch) = self.looked_at.get();
-        // An epoch that was decided and is not the group's: what was decided then was refused after all.
+        // A cached epoch above the group's means that the request that bumped it was rejected after all.
         if !is_new_epoch && offset == turn.image.offset && epoch <= self.epoch {
             return self.epoch;
         }
@@ -34,7 +35,7 @@ impl ConsumerGroup {
         epoch
     }
 
-    /// All topics that the members are subscribed to once one of them has changed.
+    /// All subscribed topics after one member's change.
     fn topics_after<'a>(&'a self, old: &'a Member, new: &'a Member) -> BTreeSet<&'a str> {
         let mut lost: Vec<&str> = Vec::new();
         if old.topics() != new.topics() {
@@ -46,12 +47,12 @@ impl ConsumerGroup {
             lost.extend(self.stood_for(pattern));
         }
         let mut topics = self.topics_without(&lost);
-        // A new member's names are not counted before its record is.
+        // A new member's topics are not counted until its record is applied.
         topics.extend(new.topics().iter().map(String::as_str));
         topics
     }
 
-    /// All topics that the members are subscribed to once these have gone, and patterns that only they have.
+    /// All subscribed topics after removing these members and the patterns that only they use.
     pub(super) fn topics_without_members(&self, gone: &[&Member], patterns: &[&str]) -> BTreeSet<&str> {
         let names = gone.iter().flat_map(|member| member.topics().iter().map(String::as_str));
         let lost: Vec<&str> =
@@ -59,7 +60,7 @@ impl ConsumerGroup {
         self.topics_without(&lost)
     }
 
-    /// The topics that a pattern stood for when it was last looked up.
+    /// The topics that a pattern matched when it was last resolved.
     pub(super) fn stood_for<'a>(&'a self, pattern: &str) -> impl Iterator<Item = &'a str> + use<'a> {
         let resolved = self.resolved.get(pattern);
         resolved.into_iter().flat_map(|resolved| resolved.topics.iter().map(String::as_str))

@@ -1,4 +1,5 @@
-//! ConsumerGroupHeartbeat (KIP-848): a member joins, says what changed, what it has, or only that it is alive.
+//! ConsumerGroupHeartbeat (KIP-848): a member joins, updates its subscription, reports its partitions, or
+//! keeps its session alive.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -115,15 +116,16 @@ fn beat(
     })
 }
 
-/// A request that says all: its sender has forgotten what it was told, or lost an answer.
+/// Whether the request has all fields set, which means that the sender lost its state or a response.
 fn is_full(request: &ConsumerGroupHeartbeatRequest) -> bool {
     let is_subscribed = request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
     request.rebalance_timeout_ms != -1 && is_subscribed && request.topic_partitions.is_some()
 }
 
-/// A client gives up an answer that is late, and not all then say everything again, as they ought to: without the
-/// assignment that was in it they would keep what they shall give up, and never get what is theirs.
-/// By the wall's clock: the members' stands still while answers are late.
+/// Whether the member may have missed the last response. Clients abandon a late response, and not all of them
+/// then send a full request as they should. Without the assignment from that response they would never revoke
+/// or receive partitions. Uses wall-clock time, because the members' clock is paused while responses are
+/// delayed.
 fn may_have_missed(heard: Option<Timestamp>, heartbeat_interval_ms: i32, now: Timestamp) -> bool {
     let waits_ms = i64::from(heartbeat_interval_ms) * 3 / 2;
     heard.is_none_or(|heard| !(0..=waits_ms).contains(&now.0.saturating_sub(heard.0)))
@@ -134,7 +136,8 @@ fn assignment(member: &Member) -> Assignment {
     Assignment { topic_partitions: member.assigned.topics().map(topic).collect() }
 }
 
-/// What the member says of itself, with what it leaves out as it was. The same if nothing changed.
+/// Merges the request into the member's metadata; omitted fields keep their values. Returns the same `Rc` if
+/// nothing changed.
 fn said(
     request: &ConsumerGroupHeartbeatRequest,
     client: &Client,
@@ -185,7 +188,8 @@ fn check_epoch(member: &Member, received: i32, owns: Option<&[TopicPartitions]>)
         );
         Err(Refusal::new(ErrorCode::FENCED_MEMBER_EPOCH, text))
     };
-    // It may not have got the answer that told it of its epoch; then it has no more than it was given.
+    // The member may have missed the response with its new epoch. It then owns only partitions that are still
+    // assigned to it.
     let has_missed_one = || {
         let has_only_its_own = |owns: &[TopicPartitions]| {
             owns.iter().all(|topic| {
@@ -203,7 +207,7 @@ fn check_epoch(member: &Member, received: i32, owns: Option<&[TopicPartitions]>)
     }
 }
 
-/// Where a member is to go.
+/// The inputs for reconciling a member with its target assignment.
 pub(super) struct Way<'a> {
     pub(super) target_epoch: i32,
     pub(super) target: &'a crate::groups::assignment::Assignment,
@@ -233,7 +237,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// The member of an instance. Who joins takes the place of the member that left it.
+    /// Returns the member for an instance id. A joining member replaces the one that left it.
     pub(super) fn static_member(
         &self,
         id: &str,
@@ -267,7 +271,7 @@ impl ConsumerGroup {
         Ok(Cow::Owned(member))
     }
 
-    /// The member of an instance, if that is who asks.
+    /// Returns the member for an instance id, if it has this member id.
     pub(super) fn current_member(&self, id: &str, instance: &str) -> Result<&Member, Refusal> {
         let Some(current) = self.instance(instance) else {
             let text = format!("Instance id {instance} is unknown.");
@@ -283,7 +287,8 @@ impl ConsumerGroup {
         Ok(current)
     }
 
-    /// True if it names other topics than before.
+    /// Writes the member's record if its metadata changed. Returns true if its subscribed topic names
+    /// changed.
     pub(super) fn record_metadata(&self, old: &Member, new: &Member, turn: &mut Turn<'_>) -> bool {
         if old.metadata != new.metadata {
             turn.record(records::member(&self.id, new));
@@ -291,7 +296,7 @@ impl ConsumerGroup {
         old.topics() != new.topics()
     }
 
-    /// Moves the member on towards its target.
+    /// Moves the member one step towards its target assignment.
     pub(super) fn reconcile(
         &self,
         member: Member,

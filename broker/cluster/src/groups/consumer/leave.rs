@@ -1,4 +1,4 @@
-//! Members go: because they say so, or because nothing is heard of them in time.
+//! Removal of members from a consumer group, on request or after a timeout.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -42,7 +42,7 @@ pub(super) fn leave(
     })
 }
 
-/// A static member that will be back: what it has is kept for its instance.
+/// The state of a static member that left temporarily. Its assignment is kept for its instance id.
 fn away(member: &Member) -> Member {
     Member {
         epoch: epoch::LEAVE_STATIC,
@@ -60,7 +60,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// These are members no more. Who is left may all speak the classic protocol; then the group does.
+    /// Removes members. If only classic members remain, the group is downgraded.
     pub(super) fn fence(&self, gone: &[&Member], turn: &mut Turn<'_>) {
         if gone.is_empty() {
             return;
@@ -78,7 +78,8 @@ impl ConsumerGroup {
         let hash = turn.watch.metadata_hash(topics.into_iter(), turn.image);
         turn.record(records::epoch(&self.id, self.epoch + 1, hash));
         if gone.len() == self.members.len() {
-            // Kafka: nobody is left to be given anything. Whoever comes next need not wait for a target of his own.
+            // Kafka: an empty group gets an empty target. Timestamp 0 spares the next member the assignment
+            // interval.
             turn.record(records::target_epoch(&self.id, self.epoch + 1, 0));
         }
         for member in gone {
@@ -95,20 +96,20 @@ impl ConsumerGroup {
         counts.into_keys().collect()
     }
 
-    /// A timer came up that was set for a member and for `at`.
+    /// Handles a member's timer that was scheduled for `at`.
     pub(in crate::groups) fn time_is_over(&self, member: &Name, wait: Wait, at: Uptime, turn: &mut Turn<'_>) {
         let Some(epoch) = turn.watch.rings((&self.id, member), wait, (at, turn.now), turn.timers) else {
             return;
         };
         match self.members.get(member) {
-            // It has moved on since it was told to give something up.
+            // The member's epoch has advanced since the revocation started.
             Some(member) if wait == Wait::Revoke && member.epoch != epoch => (),
             Some(member) => self.fence(&[member], turn),
             None => turn.watch.forget(&self.id, member),
         }
     }
 
-    /// The log is read to its end: the members that it knows may be alive.
+    /// Starts the timers of the restored members, which may still be alive, once the log is loaded.
     pub(in crate::groups) fn loaded(&self, turn: &mut Turn<'_>) {
         let due = turn.after(turn.settings.consumer_times(&self.id, turn.image).session_timeout_ms);
         for member in self.members.values() {

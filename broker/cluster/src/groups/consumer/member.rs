@@ -1,4 +1,4 @@
-//! A member of a consumer group, as its records say.
+//! A member of a consumer group, as defined by its records.
 
 use std::rc::Rc;
 
@@ -9,51 +9,51 @@ use protocol::messages::{ConsumerGroupCurrentMemberAssignmentValue, ConsumerGrou
 
 use crate::groups::name::Name;
 
-/// How far a member is on its way to what it shall have.
+/// A member's reconciliation state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::groups) enum State {
-    /// It is where its epoch says.
+    /// The member is fully reconciled at its epoch.
     Stable,
-    /// It has to give something up first.
+    /// The member must revoke partitions first.
     UnrevokedPartitions,
-    /// Others have to give something up first.
+    /// Other members must revoke partitions first.
     UnreleasedPartitions,
     /// Written by a later version.
     Unknown,
 }
 
-/// The epochs that are none.
+/// Member epochs with a special meaning.
 pub(in crate::groups) mod epoch {
-    /// It joins.
+    /// The member is joining.
     pub(in crate::groups) const JOIN: i32 = 0;
-    /// It leaves for good, or is not known to have been anywhere.
+    /// The member is leaving permanently, or its epoch is unknown.
     pub(in crate::groups) const LEAVE: i32 = -1;
-    /// A static member that leaves and will be back.
+    /// A static member is leaving temporarily.
     pub(in crate::groups) const LEAVE_STATIC: i32 = -2;
 }
 
-/// Cheap to copy: what is large is shared.
+/// Cheap to clone, because the large fields are shared.
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::groups) struct Member {
     pub(super) id: Name,
-    /// What it said of itself. Topics' names are ascending and unique.
+    /// The metadata from the member's requests. Topic names are sorted and unique.
     pub(super) metadata: Rc<ConsumerGroupMemberMetadataValue>,
     pub(super) epoch: i32,
-    /// The epoch before: its last answer may have been lost.
+    /// Kept because the member may have missed the last response.
     pub(super) previous_epoch: i32,
     pub(super) state: State,
     pub(super) assigned: Rc<Owned>,
     pub(super) revoking: Rc<Owned>,
 }
 
-/// Partitions and since which epoch of the group the member has them; by topic, both ascending; no topic without
-/// partitions. Each member has such lists, mostly short ones.
+/// Partitions, each with the epoch at which it was assigned to the member. Sorted by topic and partition,
+/// with no empty topics. Every member has such lists, and most are short.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::groups) struct Owned(Vec<(Uuid, Vec<(i32, i32)>)>);
 
 impl Member {
     pub(super) fn new(id: Name) -> Self {
-        // Kafka: nothing said is the empty text here and null there.
+        // Kafka: the default is an empty string for the regex and null for the other fields.
         let metadata = ConsumerGroupMemberMetadataValue {
             instance_id: None,
             rack_id: None,
@@ -78,7 +78,7 @@ impl Member {
         self.metadata.instance_id.as_deref()
     }
 
-    /// The pattern it is subscribed to.
+    /// The subscribed regex, if any.
     pub(super) fn pattern(&self) -> Option<&str> {
         self.metadata.subscribed_topic_regex.as_deref().filter(|pattern| !pattern.is_empty())
     }
@@ -91,17 +91,17 @@ impl Member {
         self.metadata.classic_member_metadata.is_some()
     }
 
-    /// What a member of the classic protocol can do, best liked first; of others nothing.
+    /// A classic member's protocols in order of preference. Empty for other members.
     pub(super) fn protocols(&self) -> &[ClassicProtocol] {
         self.metadata.classic_member_metadata.as_ref().map_or(&[], |classic| &classic.supported_protocols)
     }
 
-    /// Of the classic protocol.
+    /// `None` unless this is a classic member.
     pub(super) fn session_timeout_ms(&self) -> Option<i32> {
         self.metadata.classic_member_metadata.as_ref().map(|classic| classic.session_timeout_ms)
     }
 
-    /// It has all that it shall have as of that epoch, and nothing else.
+    /// Whether the member owns exactly its target assignment of that epoch.
     pub(super) fn is_reconciled_to(&self, target_epoch: i32) -> bool {
         self.state == State::Stable && self.epoch == target_epoch
     }
@@ -176,7 +176,7 @@ impl Owned {
         }
     }
 
-    /// Topic, partition and since when.
+    /// Iterates over topic, partition and assignment epoch.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Uuid, i32, i32)> {
         let topics = self.0.iter();
         topics.flat_map(|(topic, of)| of.iter().map(|(partition, since)| (*topic, *partition, *since)))
@@ -187,7 +187,7 @@ impl Owned {
         self.0.iter().map(|(topic, of)| (*topic, of.iter().map(|(partition, _)| *partition).collect()))
     }
 
-    /// Takes out the topics that are not wanted.
+    /// Removes and returns the topics that are not wanted.
     pub(super) fn split_off_topics(&mut self, is_wanted: impl Fn(Uuid) -> bool) -> Self {
         let (wanted, unwanted) =
             std::mem::take(&mut self.0).into_iter().partition(|(topic, _)| is_wanted(*topic));
@@ -203,7 +203,7 @@ impl Owned {
         self.0.binary_search_by_key(&topic, |(topic, _)| *topic)
     }
 
-    /// The same partitions, as if had from the first epoch on.
+    /// The same partitions with all assignment epochs reset to 0.
     pub(super) fn since_ever(&self) -> Self {
         self.iter().map(|(topic, partition, _)| (topic, partition, 0)).collect()
     }

@@ -1,4 +1,4 @@
-//! Whether who commits and fetches offsets of a consumer group may.
+//! Validation of offset commits and fetches for a consumer group.
 
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
@@ -8,11 +8,12 @@ use super::ConsumerGroup;
 use super::member::Member;
 use crate::metadata::Topics;
 
-/// Before this version a commit names a generation, which is no epoch of a member.
+/// Before this version a commit carries a generation, not a member epoch.
 const FIRST_VERSION_WITH_EPOCHS: i16 = 9;
 
 impl ConsumerGroup {
-    /// `will_be_kept` says whether a partition's metadata is short enough: of the others nothing is asked here.
+    /// `will_be_kept` returns whether a partition's metadata is short enough. Partitions that fail it are not
+    /// validated here.
     pub(in crate::groups) fn admit_commit(
         &self,
         request: &OffsetCommitRequest,
@@ -35,7 +36,7 @@ impl ConsumerGroup {
         if epoch > member.epoch {
             return Err(stale);
         }
-        // An older epoch commits what the member had then and still has.
+        // An older epoch may commit partitions that the member owned then and still owns.
         let had = |topic: Uuid, partition: i32| {
             let since = member.assigned.epoch_of(topic, partition);
             since.or_else(|| member.revoking.epoch_of(topic, partition)).is_some_and(|since| epoch >= since)
@@ -52,7 +53,7 @@ impl ConsumerGroup {
         Ok(())
     }
 
-    /// Who names no member may always.
+    /// A fetch without a member id is always allowed.
     pub(in crate::groups) fn admit_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
         if member.is_none() && epoch < 0 {
             return Ok(());

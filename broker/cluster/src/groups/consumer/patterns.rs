@@ -1,5 +1,5 @@
-//! Patterns that members are subscribed to. They are looked up apart from the heartbeat that brings them, as this takes longer
-//! the more topics there are; the heartbeat after it sees the topics.
+//! Regex subscriptions. They are resolved after the heartbeat that introduces them, because the cost grows
+//! with the number of topics. The next heartbeat sees the result.
 
 use std::collections::BTreeSet;
 
@@ -12,21 +12,21 @@ use crate::groups::subscription::TopicPattern;
 use crate::groups::timers::Timer;
 use crate::groups::turn::Turn;
 
-/// What became of a member's pattern.
+/// How a member's regex changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     None,
-    /// It has another one, of which nobody knows yet what it stands for.
+    /// The member has a new regex that is not resolved yet.
     Updated,
-    /// It has another one or none, and what that stands for is known.
+    /// The member has a new regex that is already resolved, or has dropped its regex.
     Resolved,
 }
 
-/// However often topics are made and members come, patterns are looked up no more often.
+/// The minimum time between two resolutions, however often topics are created or members join.
 const LOOKUP_EVERY_MS: i64 = 10_000;
 
 impl ConsumerGroup {
-    /// A member changes from `old` to `new`.
+    /// Handles the regex of a member that changes from `old` to `new`.
     pub(super) fn change_pattern(
         &self,
         (old, new): (&Member, &Member),
@@ -69,7 +69,7 @@ impl ConsumerGroup {
         let (version, timestamp) =
             self.resolved.values().next().map_or((0, None), |it| (it.version, Some(it.timestamp)));
         let since_ms = timestamp.map_or(i64::MAX, |timestamp| turn.wall.0.saturating_sub(timestamp));
-        // Before 0 if the clock was set back meanwhile: then nobody knows how long it was.
+        // Negative if the clock was set back. The elapsed time is then unknown.
         if (0..=LOOKUP_EVERY_MS).contains(&since_ms) {
             return;
         }
@@ -92,7 +92,8 @@ impl ConsumerGroup {
         patterns
     }
 
-    /// Looks up what the members' patterns stand for. Kafka: for all of them the topics that the one may see whose heartbeat led to it.
+    /// Resolves the members' regexes. Kafka: all are authorized as the client whose heartbeat triggered the
+    /// resolution.
     pub(in crate::groups) fn resolve_patterns(&self, turn: &mut Turn<'_>) {
         let client = turn.watch.resolves(&self.id).unwrap_or_default();
         let (version, timestamp) = (turn.image.offset, turn.wall.0);
@@ -100,7 +101,7 @@ impl ConsumerGroup {
         let mut gained: Vec<String> = Vec::new();
         let mut is_new = false;
         for pattern in self.patterns.keys() {
-            // It was valid when it came, and once more when it was read from the log by another version perhaps.
+            // It was valid when it arrived, but may have been written to the log by another version.
             let parsed = TopicPattern::parse(pattern);
             let may_see = |topic: &&str| turn.settings.may_see(&client, topic, turn.image);
             let topics: Vec<String> = parsed.map_or(Vec::new(), |parsed| {

@@ -1,5 +1,5 @@
-//! What holds whatever happens: a machine that reads the log is the one that wrote it, no partition is had by two, and when
-//! nothing happens any more everyone comes to have what it shall have.
+//! Property tests for consumer groups: replaying the log reproduces the state, no partition has two owners,
+//! and once changes stop every member converges to its target.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::groups::{Asked, Client, Command, GroupRecord, GroupSettings, Groups, 
 use crate::machine::{Machine, Moment, Ticket, Timestamp, Uptime};
 use crate::metadata::{Image, MetadataRecord};
 
-/// A small random number generator: the tests say which seed failed.
+/// A small seeded random number generator. Failures report the seed.
 struct Random(u64);
 
 impl Random {
@@ -34,7 +34,7 @@ impl Random {
 
 type Parts = BTreeSet<(Uuid, i32)>;
 
-/// A consumer, as it knows itself.
+/// The client-side state of a consumer.
 #[derive(Debug)]
 struct Consumer {
     id: String,
@@ -43,11 +43,11 @@ struct Consumer {
     epoch: i32,
     topics: Vec<String>,
     pattern: Option<String>,
-    /// It said all that it has to say once.
+    /// The consumer has sent a full heartbeat.
     has_said: bool,
     owns: Parts,
     shall_have: Parts,
-    /// Of the classic protocol: it was told to join again.
+    /// Classic protocol: the consumer must rejoin.
     must_join: bool,
 }
 
@@ -114,7 +114,7 @@ impl World {
         [1, 100, 1_000, 3_000, 20_000][self.random.below(5) as usize]
     }
 
-    // The cluster around.
+    // Metadata changes.
 
     fn add_topic(&mut self) {
         let name = format!("t{}", self.image.offset + 1);
@@ -171,7 +171,7 @@ impl World {
         groups
     }
 
-    // The consumers.
+    // Consumer actions.
 
     fn add_consumer(&mut self) {
         self.tickets += 1;
@@ -210,7 +210,7 @@ impl World {
         let consumer = &mut self.consumers[at];
         consumer.topics = topics;
         if !consumer.is_classic {
-            // What it does not name stays as it was.
+            // An omitted regex stays unchanged, so clear it with an empty one.
             consumer.pattern = pattern.or(consumer.pattern.take().map(|_| String::new()));
         }
         (consumer.has_said, consumer.must_join) = (false, true);
@@ -221,7 +221,7 @@ impl World {
         (count > 0).then(|| self.random.below(count) as usize)
     }
 
-    /// It dies without a word.
+    /// Removes a consumer without notifying the coordinator.
     fn vanish(&mut self) -> Option<Consumer> {
         self.someone().map(|at| self.consumers.remove(at))
     }
@@ -260,7 +260,7 @@ impl World {
             topic_partitions: Some(vec![TopicPartitions { topic_id, partitions: vec![0, 9] }]),
             ..Default::default()
         };
-        // It may hit the epoch that a member is in; that member says what it has the next time.
+        // The request may match a member's real epoch; such a request is skipped.
         let is_true =
             self.consumers.iter().any(|it| it.id == request.member_id && it.epoch == request.member_epoch);
         if !is_true {
@@ -282,7 +282,7 @@ impl World {
     fn beat_consumer(&mut self, at: usize) {
         let loses_answer = self.random.one_in(10);
         let consumer = &mut self.consumers[at];
-        // It gives up before it takes.
+        // Revoke before acquiring.
         consumer.owns.retain(|part| consumer.shall_have.contains(part));
         let says_all = consumer.epoch == 0 || !consumer.has_said;
         let request = ConsumerGroupHeartbeatRequest {
@@ -299,7 +299,7 @@ impl World {
         let asked = self.asked(request, 1);
         let Some(Reply::ConsumerGroupHeartbeat(answer)) = self.ask(Command::ConsumerGroupHeartbeat(asked))
         else {
-            panic!("a heartbeat is answered at once");
+            panic!("a heartbeat gets an immediate response");
         };
         let consumer = &mut self.consumers[at];
         if loses_answer {
@@ -307,7 +307,7 @@ impl World {
             return;
         }
         if answer.error_code != 0 {
-            // Fenced: it drops all it has and joins again.
+            // Fenced: drop all partitions and rejoin.
             consumer.epoch = 0;
             (consumer.owns, consumer.shall_have) = Default::default();
             consumer.has_said = false;
@@ -338,7 +338,7 @@ impl World {
         };
         let asked = self.asked(request, 4);
         let Some(Reply::Heartbeat(answer)) = self.ask(Command::Heartbeat(asked)) else {
-            panic!("a heartbeat is answered at once");
+            panic!("a heartbeat gets an immediate response");
         };
         self.heed(at, answer.error_code);
     }
@@ -392,7 +392,7 @@ impl World {
                 self.sync_classic(at);
             }
             Some(Reply::JoinGroup(answer)) => self.heed(at, answer.error_code),
-            // It waits for the others of a classic group; here it dies of it.
+            // The join is parked in a classic group. The test treats the consumer as dead.
             _ => drop(self.consumers.remove(at)),
         }
     }
@@ -432,7 +432,7 @@ impl World {
         Asked { ticket: Ticket(self.tickets), version, client: Client::default(), fresh_id, request }
     }
 
-    /// The answer to what was asked last, if it comes at once.
+    /// Runs a command and returns the reply to the latest request, if it is immediate.
     fn ask(&mut self, command: Command) -> Option<Reply> {
         let decision = self.groups.decide(command, &self.image, self.moment());
         self.take(&decision.records);
@@ -447,7 +447,7 @@ impl World {
         }
     }
 
-    // What must hold.
+    // Invariants.
 
     fn group(&self) -> Option<&super::ConsumerGroup> {
         match &self.groups.groups.get(GROUP)?.kind {
@@ -480,7 +480,7 @@ impl World {
         assert_eq!(logged(&self.groups), logged(&replayed), "seed {}", self.seed);
     }
 
-    /// Nothing changes any more.
+    /// Lets the group converge without further changes, and checks the result.
     fn come_to_rest(&mut self) {
         for _ in 0..60 {
             self.pass(5_000);
@@ -511,7 +511,7 @@ fn by_topic(parts: &Parts) -> Vec<TopicPartitions> {
 }
 
 impl super::ConsumerGroup {
-    /// All that the log says of it.
+    /// The part of the group's state that is derived from the log.
     fn logged(&self) -> String {
         format!(
             "{:?}",

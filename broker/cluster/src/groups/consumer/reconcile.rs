@@ -1,4 +1,5 @@
-//! One step of a member from what it has towards what it shall have: first it gives up, then it gets what others gave up.
+//! Reconciliation: one step of a member towards its target assignment. It first revokes partitions, then
+//! acquires those that others have released.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -9,20 +10,20 @@ use protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use super::member::{Member, Owned, State};
 use crate::groups::assignment::Assignment;
 
-/// Where a member is to go and what is known on the way.
+/// The inputs of one reconciliation step.
 pub(super) struct Step<'a> {
     pub(super) target_epoch: i32,
     pub(super) target: &'a Assignment,
-    /// The topics that it is subscribed to now. The target may be from before.
+    /// The member's current subscription. The target may be older.
     pub(super) subscribed: &'a BTreeSet<Uuid>,
     pub(super) has_subscription_changed: bool,
-    /// What it says to have; `None` if it does not say.
+    /// The partitions that the member reports owning, or `None` if it did not report them.
     pub(super) owns: Option<&'a [TopicPartitions]>,
-    /// Somebody has it, the member itself perhaps.
+    /// Whether any member, possibly this one, owns a partition.
     pub(super) is_owned: &'a dyn Fn(Uuid, i32) -> bool,
 }
 
-/// A member of which nobody knows where it is has to begin anew.
+/// The member's state is unknown, so it must rejoin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lost;
 
@@ -43,7 +44,7 @@ impl Step<'_> {
         })
     }
 
-    /// It says that it has some of these, or does not say.
+    /// Whether the member reports owning any of these partitions, or did not report at all.
     fn still_owns(&self, some: &Owned) -> bool {
         let Some(owns) = self.owns else { return true };
         let has_any = |topic: &TopicPartitions| {
@@ -52,7 +53,7 @@ impl Step<'_> {
         owns.iter().any(has_any)
     }
 
-    /// It is not subscribed to some topics any more: it gives them up before there is a new target.
+    /// Revokes the partitions of unsubscribed topics without waiting for a new target.
     fn without_unsubscribed(&self, member: &Member) -> Member {
         if member.assigned.topics().all(|(topic, _)| self.subscribed.contains(&topic)) {
             return member.clone();
@@ -84,7 +85,7 @@ impl Step<'_> {
         let mut waits = false;
         for (topic, partitions) in self.target.iter().filter(|(topic, _)| self.subscribed.contains(topic)) {
             for &partition in partitions.iter().filter(|it| !member.assigned.contains(topic, **it)) {
-                // What it gave up just now is its own.
+                // A partition that this member just revoked is free for it.
                 if (self.is_owned)(topic, partition) && !member.revoking.contains(topic, partition) {
                     waits = true;
                 } else {

@@ -17,7 +17,7 @@ pub(super) fn no_epoch(group: &str) -> GroupRecord {
     Said::<_, ConsumerGroupMetadataValue>::gone(key).into()
 }
 
-/// Older versions kept the topics' partitions themselves.
+/// Deletes the partition metadata record that older Kafka versions wrote.
 pub(super) fn no_partition_metadata(group: &str) -> GroupRecord {
     let key = ConsumerGroupPartitionMetadataKey { group_id: group.to_owned() };
     Said::<_, ConsumerGroupPartitionMetadataValue>::gone(key).into()
@@ -93,7 +93,7 @@ fn pattern_key(group: &str, pattern: &str) -> ConsumerGroupRegularExpressionKey 
     ConsumerGroupRegularExpressionKey { group_id: group.to_owned(), regular_expression: pattern.to_owned() }
 }
 
-/// A member is no more: its records, in the order that a reader of them needs.
+/// The tombstones that remove a member, in the order that replay requires.
 pub(super) fn no_such_member(group: &str, member: &str) -> [GroupRecord; 3] {
     [nothing_assigned(group, member), no_target(group, member), no_member(group, member)]
 }

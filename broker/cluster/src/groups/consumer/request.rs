@@ -1,4 +1,4 @@
-//! What a heartbeat may say, whatever the group is like.
+//! Validation of a ConsumerGroupHeartbeat request that does not depend on the group's state.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::ConsumerGroupHeartbeatRequest;
@@ -56,7 +56,7 @@ fn invalid(text: &str) -> Refusal {
     Refusal::new(ErrorCode::INVALID_REQUEST, text)
 }
 
-// Kafka: blank are characters up to the space.
+// Kafka: a string is blank if all its characters are at most U+0020.
 fn not_blank(value: Option<&str>, refusal: &str) -> Result<(), Refusal> {
     match value {
         Some(value) if value.chars().all(|char| char <= ' ') => Err(invalid(refusal)),

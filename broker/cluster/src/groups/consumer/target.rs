@@ -1,4 +1,4 @@
-//! What the members shall have, as of an epoch of the group.
+//! The target assignment: what each member should own as of a group epoch.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,8 +15,9 @@ use crate::groups::turn::Turn;
 use crate::metadata::{Image, Topics};
 
 impl ConsumerGroup {
-    /// As of which epoch there is a target, and what `member`, as it is now, shall have. The target follows the group's
-    /// epoch, though not at once: members that come together share one.
+    /// Returns the assignment epoch and the updated `member`'s target, computing a new target if due. The
+    /// target lags the group epoch by up to the assignment interval, so that members joining together share
+    /// one computation.
     pub(super) fn next_target(
         &self,
         epoch: i32,
@@ -24,7 +25,7 @@ impl ConsumerGroup {
         turn: &mut Turn<'_>,
     ) -> (i32, Cow<'_, Assignment>) {
         let made = self.target.timestamp;
-        // Not after all, if the clock was set back meanwhile.
+        // A range check, so that a clock set back does not delay the assignment.
         let is_soon = |interval_ms| (made..made.saturating_add(interval_ms)).contains(&turn.wall.0);
         let interval_ms = || turn.settings.assignment_interval_ms(&self.id, turn.image).into();
         if self.target.epoch >= epoch || (made != 0 && is_soon(interval_ms())) {
@@ -46,7 +47,7 @@ impl ConsumerGroup {
         (epoch, Cow::Owned(of_member))
     }
 
-    /// The members once `member` is as it is now; it may be new, or take the place of another.
+    /// The members including the updated `member`, which may be new or replace another.
     fn members_with<'a>(&'a self, member: &'a Member) -> Vec<&'a Member> {
         let replaced = member.instance().and_then(|instance| self.instances.get(instance));
         let others = self.members.values().filter(|it| it.id != member.id && Some(&it.id) != replaced);
@@ -67,7 +68,7 @@ impl ConsumerGroup {
             member_id: id,
             instance_id: member.instance(),
             topics,
-            // A static member that is back shall have what its instance shall have.
+            // A returning static member keeps the target of its instance id.
             has: self.target_of(member).unwrap_or(&nothing),
         });
         let all: BTreeSet<Uuid> =
@@ -88,10 +89,10 @@ impl ConsumerGroup {
     }
 }
 
-/// Names and a pattern.
+/// Topic names and a regex.
 type Wish<'a> = (&'a [String], Option<&'a str>);
 
-/// Topics by subscription: most members have the same one.
+/// Caches topic ids per subscription, which most members share.
 struct Subscriptions<'a> {
     group: &'a ConsumerGroup,
     topics: &'a Topics,
@@ -105,7 +106,7 @@ impl<'a> Subscriptions<'a> {
     }
 }
 
-/// The one that most members ask for, else the broker's first.
+/// The assignor that most members request, or else the broker's first.
 pub(super) fn preferred_assignor(members: &[&Member], settings: &GroupSettings) -> Assignor {
     let asked = |assignor: &Assignor| {
         let name = Some(assignor.name());

@@ -10,12 +10,12 @@ use crate::groups::record::Said;
 use crate::groups::settings::GroupSettings;
 use crate::groups::turn::Turn;
 
-/// Every partition of the request is refused for one reason.
+/// Rejects every partition of the request with the same error.
 pub(in crate::groups) fn refused(request: &OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse {
     respond(request, |_, _| error)
 }
 
-/// The group takes them; what is left to refuse is a partition's own fault.
+/// Writes the offsets of a commit that the group has accepted. Individual partitions can still fail.
 pub(in crate::groups) fn committed(
     request: &OffsetCommitRequest,
     turn: &mut Turn<'_>,
@@ -26,7 +26,7 @@ pub(in crate::groups) fn committed(
         return refused(request, ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
     }
     let commit_timestamp = turn.wall.0;
-    // Asked for up to version 4.
+    // Requests up to version 4 can set a retention time.
     let expire_timestamp = match request.retention_time_ms {
         -1 => -1,
         retention_ms => commit_timestamp.saturating_add(retention_ms),
@@ -54,13 +54,13 @@ pub(in crate::groups) fn committed(
     })
 }
 
-// Kafka: the limit is called bytes, yet what it counts are UTF-16 units.
+// Kafka: the limit is named in bytes but counts UTF-16 units.
 pub(in crate::groups) fn is_kept(metadata: Option<&str>, settings: &GroupSettings) -> bool {
     let max = usize::try_from(settings.offset_metadata_max).unwrap_or(0);
     metadata.is_none_or(|metadata| metadata.len() <= max || metadata.encode_utf16().count() <= max)
 }
 
-/// In bytes.
+/// The length of the longest metadata string, in bytes.
 pub(in crate::groups) fn longest_metadata(topic: &OffsetCommitRequestTopic) -> usize {
     let metadata = topic.partitions.iter().filter_map(|partition| partition.committed_metadata.as_deref());
     metadata.map(str::len).max().unwrap_or(0)

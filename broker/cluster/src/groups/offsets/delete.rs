@@ -1,4 +1,4 @@
-//! OffsetDelete, and the end of all offsets of a group.
+//! OffsetDelete, and the tombstone for an offset.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
@@ -13,7 +13,7 @@ pub(in crate::groups) fn refused(error: ErrorCode) -> OffsetDeleteResponse {
     OffsetDeleteResponse { error_code: error.0, ..Default::default() }
 }
 
-/// Those of topics that a member is subscribed to stay.
+/// Deletes the requested offsets, except those of topics that a member subscribes to.
 pub(in crate::groups) fn deleted(
     group: &Group,
     request: &OffsetDeleteRequest,

@@ -11,7 +11,8 @@ use super::{OffsetView, Offsets};
 use crate::groups::FetchOffsets;
 use crate::metadata::Image;
 
-/// What the group has committed, `None` if there is no such group: nothing is committed then, which is no error.
+/// Builds the response from the group's offsets. `None` means an unknown group, which has no offsets and is
+/// not an error.
 pub(in crate::groups) fn fetched(
     offsets: Option<&Offsets>,
     asked: &FetchOffsets,
@@ -35,7 +36,7 @@ pub(in crate::groups) fn fetched(
     OffsetFetchResponseGroup { group_id: asked.group.group_id.clone(), topics, ..Default::default() }
 }
 
-/// Refused as a whole.
+/// A group-level error.
 pub(in crate::groups) fn refused(asked: &FetchOffsets, error: ErrorCode) -> OffsetFetchResponseGroup {
     let group_id = asked.group.group_id.clone();
     OffsetFetchResponseGroup { group_id, error_code: error.0, ..Default::default() }

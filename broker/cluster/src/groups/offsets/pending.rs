@@ -1,5 +1,5 @@
-//! Offsets committed inside transactions that are not over. They count for nothing until then, but whoever asks for stable
-//! offsets is told to wait.
+//! Offsets committed in open transactions. They are invisible until the transaction commits, and a fetch with
+//! `require_stable` gets UNSTABLE_OFFSET_COMMIT meanwhile.
 
 use std::collections::BTreeMap;
 
@@ -7,13 +7,13 @@ use protocol::messages::OffsetCommitValue;
 
 use super::Offsets;
 
-/// By producer.
+/// Pending offsets by producer id, then by topic and partition.
 pub(super) type Pending = BTreeMap<i64, BTreeMap<(Box<str>, i32), Waiting>>;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Waiting {
     value: OffsetCommitValue,
-    /// Something was committed since, and that is the newer.
+    /// A newer offset has been committed since.
     is_overtaken: bool,
 }
 
@@ -29,7 +29,7 @@ impl Offsets {
         pending.insert((topic.into(), partition), Waiting { value, is_overtaken: false });
     }
 
-    /// The transaction is over; what it committed counts, if it did.
+    /// Ends a producer's transaction. Its offsets take effect if it committed.
     pub(in crate::groups) fn end_transaction(&mut self, producer_id: i64, is_committed: bool) {
         let Some(pending) = &mut self.pending else { return };
         let ended = pending.remove(&producer_id).unwrap_or_default();

@@ -1,7 +1,7 @@
-//! RE2's syntax in the words of the `regex` crate. Both are of one family and differ in corners: classes in classes, `\d`
-//! beyond ASCII, `\Q...\E`, what a lone brace or an escape means, what may be repeated.
+//! Translates RE2 syntax for the `regex` crate. The two differ only in details: nested classes, `\d` beyond
+//! ASCII, `\Q...\E`, lone braces, escapes, and what may be repeated.
 
-/// The same pattern for the `regex` crate, or RE2's own description of what is wrong with it.
+/// Returns the pattern for the `regex` crate, or RE2's error message.
 pub(super) fn translate(pattern: &str) -> Result<String, &'static str> {
     let mut translation = Translation { rest: pattern, out: String::new(), names: Vec::new() };
     translation.run()?;
@@ -19,12 +19,12 @@ const NAME_TWICE: &str = "duplicate capture group name";
 const NOTHING_TO_REPEAT: &str = "missing argument to repetition operator";
 const REPEATED_TWICE: &str = "invalid nested repetition operator";
 const TRAILING: &str = "trailing backslash at end of expression";
-/// Kafka's library says no more than this of a `)` too many.
+/// RE2/J's message for an unmatched `)`.
 const UNDERFLOW: &str = "regexp/syntax: internal error";
 
 const REPEATS_MAX: u32 = 1_000;
 
-/// What may be repeated stands before, or not.
+/// What precedes the current position, which decides whether a repetition is allowed.
 #[derive(Clone, Copy, PartialEq)]
 enum Before {
     Nothing,
@@ -94,7 +94,7 @@ impl<'a> Translation<'a> {
         Before::Something
     }
 
-    /// A character that means nothing but itself.
+    /// Appends a literal character.
     fn push(&mut self, char: char) {
         if char.is_ascii_alphanumeric() || char == '_' {
             self.out.push(char);
@@ -103,7 +103,7 @@ impl<'a> Translation<'a> {
         }
     }
 
-    /// An operator of so many bytes, and whether it takes as few as it can.
+    /// Copies a repetition operator of `bytes` bytes and an optional lazy `?`.
     fn repeat(&mut self, bytes: usize, before: Before) -> Result<Before, &'static str> {
         match before {
             Before::Nothing => return Err(NOTHING_TO_REPEAT),
@@ -116,7 +116,7 @@ impl<'a> Translation<'a> {
         Ok(Before::Repeated)
     }
 
-    /// The length of `{n}`, `{n,}` or `{n,m}`; anything else in braces stands for itself.
+    /// The length of `{n}`, `{n,}` or `{n,m}`. Anything else in braces is literal.
     fn count(&self) -> Result<Option<usize>, &'static str> {
         let Some(end) = self.rest.find('}') else { return Ok(None) };
         let inner = &self.rest[1..end];
@@ -134,7 +134,7 @@ impl<'a> Translation<'a> {
         if high > REPEATS_MAX || high < low { Err(BAD_COUNT) } else { Ok(Some(end + 1)) }
     }
 
-    /// False if it only sets flags for what follows.
+    /// Translates a group opening. Returns false if it only sets flags.
     fn group(&mut self) -> Result<bool, &'static str> {
         let Some(rest) = self.rest.strip_prefix("(?") else {
             self.rest = &self.rest[1..];
@@ -161,7 +161,7 @@ impl<'a> Translation<'a> {
     }
 
     fn flags(&mut self) -> Result<bool, &'static str> {
-        // How each of these stands: not mentioned, on, off. Greediness (U) says nothing about whole matches.
+        // Each flag is unset, on or off. Greediness (U) does not affect a full match.
         let mut set: [(char, Option<bool>); 3] = [('i', None), ('m', None), ('s', None)];
         let (mut negative, mut any) = (false, false);
         loop {
@@ -173,7 +173,7 @@ impl<'a> Translation<'a> {
                         |on: bool| set.iter().filter(move |(_, is)| *is == Some(on)).map(|(flag, _)| *flag);
                     let (on, off): (String, String) = (are(true).collect(), are(false).collect());
                     let minus = if off.is_empty() { "" } else { "-" };
-                    // The crate has no group of no flags.
+                    // The `regex` crate rejects an empty flag group.
                     if end == ':' || !on.is_empty() || !off.is_empty() {
                         self.out.push_str(&format!("(?{on}{minus}{off}{end}"));
                     }
@@ -232,7 +232,8 @@ impl<'a> Translation<'a> {
         }
     }
 
-    /// `[:alpha:]`. False if it is not closed, which makes the bracket a character.
+    /// Copies a class such as `[:alpha:]`. Returns false if it is not closed, in which case the bracket is
+    /// literal.
     fn named_class(&mut self) -> Result<bool, &'static str> {
         const NAMES: [&str; 14] = [
             "alnum", "alpha", "ascii", "blank", "cntrl", "digit", "graph", "lower", "print", "punct",
@@ -247,7 +248,7 @@ impl<'a> Translation<'a> {
         Ok(true)
     }
 
-    /// `\d`, `\s`, `\w` and their opposites: of ASCII only.
+    /// Translates `\d`, `\s`, `\w` and their negations, which are ASCII-only.
     fn perl_class(&mut self) -> bool {
         let class = match self.rest.as_bytes().get(1) {
             Some(b'd') => "[0-9]",
@@ -263,7 +264,7 @@ impl<'a> Translation<'a> {
         true
     }
 
-    /// `\pL`, `\p{Greek}`, `\p{^Greek}` and their opposites with `P`.
+    /// Translates `\pL`, `\p{Greek}`, `\p{^Greek}` and their negations with `P`.
     fn unicode_class(&mut self) -> Result<(), &'static str> {
         let mut negated = self.rest[1..].starts_with('P');
         let rest = &self.rest[2..];
@@ -282,7 +283,7 @@ impl<'a> Translation<'a> {
             "Any" => r"[\x{0}-\x{10FFFF}]".to_owned(),
             _ => format!(r"\{}{{{kind}={name}}}", if negated { 'P' } else { 'p' }),
         };
-        // The crate knows more names than RE2, and by other spellings.
+        // The `regex` crate accepts more names and spellings than RE2.
         let plain = name.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'_');
         let exact = plain && name.starts_with(|first: char| first.is_ascii_uppercase());
         if !exact || regex_syntax::parse(&class).is_err() {
@@ -296,7 +297,7 @@ impl<'a> Translation<'a> {
     fn escape(&mut self) -> Result<Before, &'static str> {
         match self.rest.as_bytes().get(1) {
             Some(b'A' | b'z') => self.copy(2),
-            // The crate's own word boundaries are Unicode's.
+            // The `regex` crate's word boundaries are Unicode-aware by default.
             Some(b'b') => self.replace(r"(?-u:\b)"),
             Some(b'B') => self.replace(r"(?-u:\B)"),
             Some(b'p' | b'P') => self.unicode_class()?,
@@ -321,7 +322,7 @@ impl<'a> Translation<'a> {
         self.rest = &self.rest[2..];
     }
 
-    /// What stands after a backslash, if it is one character in other words.
+    /// Parses an escape that stands for a single character, after its backslash.
     fn escaped_char(&mut self) -> Result<char, &'static str> {
         let is_octal = |char: &char| ('0'..='7').contains(char);
         Ok(match self.take().ok_or(TRAILING)? {

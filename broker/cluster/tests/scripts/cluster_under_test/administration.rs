@@ -1,4 +1,4 @@
-//! Commands and answers of those who run a cluster: features, elections, quotas, passwords.
+//! Administrative commands and their replies: features, elections, quotas, credentials, ACLs and tokens.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -23,7 +23,7 @@ use protocol::messages::{
     ElectLeadersRequest, UpdateFeaturesRequest,
 };
 
-/// `None`: no such verb.
+/// Returns `None` for an unknown verb.
 pub(super) fn parse(verb: &str, words: &[&str], validate_only: bool) -> Option<Command> {
     Some(match verb {
         "elect" => elect(words),
@@ -51,7 +51,8 @@ pub(super) fn parse(verb: &str, words: &[&str], validate_only: bool) -> Option<C
     })
 }
 
-/// `allow User:a READ TOPIC:LITERAL:t HOST | ...`; `count=N` makes as many of names that differ. What has no number is unknown.
+/// `allow User:a READ TOPIC:LITERAL:t HOST | ...`. `count=N` creates N ACLs with distinct names. An unknown
+/// word gets an invalid code.
 fn create_acls(verb: &str, words: &[&str]) -> Command {
     let mut creations = Vec::new();
     for text in words.join(" ").split(" | ") {
@@ -80,18 +81,18 @@ fn create_acls(verb: &str, words: &[&str]) -> Command {
     Command::CreateAcls(CreateAcls { request: CreateAclsRequest { creations }, ids })
 }
 
-/// Other ones in each command.
+/// A number that makes the ids of each command unique.
 fn fresh() -> u64 {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
-/// What has no such name is unknown.
+/// The code for a name, or an invalid code if the name is unknown.
 fn code<T: Copy>(all: &[T], name: fn(T) -> &'static str, code: fn(T) -> i8, word: &str) -> i8 {
     all.iter().find(|it| name(**it) == word).map_or(99, |it| code(*it))
 }
 
-/// `principal=User:a name=t type=3 pattern=2`; what is not said may be anything.
+/// `principal=User:a name=t type=3 pattern=2`. Omitted fields match anything.
 fn acl_filter(text: &str) -> DeleteAclsFilter {
     let said = |key: &str| text.split(' ').find_map(|word| word.strip_prefix(key)).map(str::to_owned);
     let code = |key| said(key).map_or(1, |code| code.parse().unwrap());
@@ -166,7 +167,7 @@ fn scram(words: &[&str]) -> Command {
     Command::AlterUserScramCredentials(request)
 }
 
-/// The id is that of the second.
+/// The token id is derived from the creation time.
 fn create_token(words: &[&str]) -> Command {
     let principal = |word: &&str| word.parse().unwrap();
     let now_ms = words[0].parse().unwrap();
@@ -188,7 +189,7 @@ fn renew_token(words: &[&str]) -> Command {
     Command::RenewDelegationToken(RenewDelegationToken { id, by, now_ms, lifetime_ms })
 }
 
-/// One line for each part of an answer; `None` if it is another one's.
+/// One line for each part of a reply, or `None` if it is not an administrative reply.
 pub(super) fn answers(reply: &Reply) -> Option<Vec<String>> {
     let line = super::line;
     Some(match reply {

@@ -1,4 +1,4 @@
-//! The words of a command, and the request that they make.
+//! Parses the words of a command into a request.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ use protocol::primitives::Writer;
 
 use super::shown::whole_id;
 
-/// The words of a command: options have `=`, the first of the others is the group.
+/// The words of a command. Options contain `=`, and the first other word is the group.
 pub(super) struct Line<'a> {
     options: Vec<(&'a str, &'a str)>,
     pub(super) plain: Vec<&'a str>,

@@ -1,4 +1,4 @@
-//! Records and answers as lines of text.
+//! Formats records and replies as lines of text.
 
 use cluster::groups::consumer_protocol::parse_assignment;
 use cluster::groups::{GroupRecord, Reply};
@@ -15,10 +15,10 @@ use protocol::primitives::{Reader, Writer};
 
 use super::{START, error_name, fresh_id};
 
-/// Ids that the classic protocol gives out end in a UUID of this many characters.
+/// Member ids generated for the classic protocol end in a UUID of this many characters.
 const UUID_CHARS: usize = 36;
 
-/// `a-1` for an id that was given out, and the other way round.
+/// Shortens a generated member id to the form `a-1`. `full_id` is the inverse.
 fn short(id: &str) -> String {
     let number = |uuid: &str| u64::from_str_radix(uuid.rsplit_once('-')?.1, 16).ok();
     let cut = id.len().checked_sub(UUID_CHARS).filter(|cut| *cut > 0 && id.is_char_boundary(*cut));
@@ -90,7 +90,7 @@ fn seconds(ms: i64) -> String {
     if ms < 0 { "-".to_owned() } else { format!("{}", ms as f64 / 1_000.0) }
 }
 
-/// A point in time.
+/// Formats a timestamp.
 pub(super) fn at(ms: i64) -> String {
     seconds(if ms > 0 { ms - START } else { -1 })
 }
@@ -227,7 +227,7 @@ fn member(it: &MemberMetadata) -> String {
     )
 }
 
-/// Each answer must fit the version that it was asked in.
+/// Checks that a response can be encoded in the version of its request.
 fn check(message: &impl Message, version: i16) {
     message.encode(&mut Writer::new(), version).unwrap();
 }

@@ -22,13 +22,13 @@ impl Run {
         run
     }
 
-    /// By a client of the first broker, which thereby connects to the controller.
+    /// Creates a topic through the first broker, which thereby connects to the controller.
     fn create_by_client(&self, name: &str) {
         let request = CreateTopicsRequest { topics: vec![topic(name, 1, 1, &[])], ..Default::default() };
         assert_eq!(self.ask::<_, CreateTopicsResponse>(0, 7, request).topics[0].error_code, 0);
     }
 
-    /// Its partitions, and the replicas of the first.
+    /// The topic's partition count and the replica count of its first partition.
     fn shape_of(&self, name: &str) -> Option<(usize, usize)> {
         let controller = self.controller.borrow();
         let partitions = controller.image().topics.by_name(name)?.partitions();
@@ -76,7 +76,7 @@ fn a_request_fails_at_its_timeout_and_is_not_carried_out_later() {
     for seed in 0..4 {
         let mut run = Run::started_with(seed, &[]);
         run.create_by_client("kept");
-        // A controller that is cut off gets what was written to its connection when the network heals.
+        // A partitioned controller still receives what was written to its connection once the network heals.
         if seed % 2 == 0 {
             run.stop_controller()
         } else {
@@ -116,7 +116,7 @@ fn a_request_outlasts_an_outage_only_if_its_client_stays() {
             [true, false],
             "seed {seed}"
         );
-        run.clients.wait_for("the end of a connection", async move { drop(staying) });
+        run.clients.wait_for("the connection to close", async move { drop(staying) });
     }
 }
 
@@ -197,7 +197,7 @@ fn producers_get_ids_from_stock_without_a_controller_and_then_a_quick_error() {
         (ErrorCode(response.error_code), took.as_secs()),
         (ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, 0)
     );
-    // The stock is refilled although no producer asks.
+    // The stock of producer ids is refilled even without a request.
     run.recover();
     run.stop_controller();
     let response: InitProducerIdResponse = run.ask(0, 4, request);

@@ -13,7 +13,7 @@ use crate::stored_log::StoredLog;
 
 const OFFSETS: &str = "__consumer_offsets";
 const TRANSACTIONS: &str = "__transaction_state";
-/// Indexes of brokers. The first leads the troubled topic, the second is its only follower.
+/// Broker indexes. The first leads the stalled topic, and the second is its only follower.
 const LEADER: usize = 0;
 const FOLLOWER: usize = 1;
 const THIRD: usize = 2;
@@ -32,7 +32,8 @@ impl Deref for Cluster {
 }
 
 impl Cluster {
-    /// `troubled` is on the first two brokers. The second has nothing else; the third leads `__transaction_state`.
+    /// Places the topic `stalled` on the first two brokers. The second has nothing else; the third leads
+    /// `__transaction_state`.
     fn with_troubled(troubled: &str) -> Self {
         let settings = [
             "replica.lag.time.max.ms=600000",
@@ -40,7 +41,7 @@ impl Cluster {
             "transaction.state.log.num.partitions=1",
         ];
         let mut run = Run::with_settings(World::new(1, false), &settings);
-        // Other disks hang for seconds now and then.
+        // Disks with latency occasionally hang for seconds.
         run.nodes.iter_mut().for_each(|node| node.disk_us_max = 0);
         run.start_all();
         run.wait_for_all();
@@ -81,12 +82,12 @@ impl Cluster {
         self.world.run_for(Duration::from_secs(seconds));
     }
 
-    /// It stays in the ISR and fetches nothing.
+    /// The follower stays in the ISR but cannot fetch.
     fn stall_follower(&self) {
         self.world.cut(self.nodes[FOLLOWER].address.ip(), self.nodes[LEADER].address.ip());
     }
 
-    /// It leaves the ISR.
+    /// The follower leaves the ISR.
     fn kill_follower(&mut self) {
         self.0.nodes[FOLLOWER].crash(Crash::Killed);
         self.pass(20);
@@ -110,7 +111,7 @@ impl Cluster {
         }
     }
 
-    /// A new producer's transaction with one record in partition 0.
+    /// Starts a new producer's transaction with one record in partition 0.
     fn begin(&self, id: &str, topic: &str) -> Producer {
         let (id, producer_id, producer_epoch) = self.init(THIRD, id).unwrap();
         let request = AddPartitionsToTxnRequest {
@@ -288,7 +289,7 @@ fn a_write_of_the_transaction_coordinator_has_a_deadline_and_delays_no_other_id(
     run.kill_follower();
     assert_eq!(run.init(LEADER, "other"), Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
     run.recover();
-    assert_eq!(run.init(LEADER, "other").unwrap().2, other.2 + 1, "the refused request was not carried out");
+    assert_eq!(run.init(LEADER, "other").unwrap().2, other.2 + 1, "the rejected request must not take effect");
 }
 
 #[test]

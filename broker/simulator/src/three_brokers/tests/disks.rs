@@ -1,4 +1,5 @@
-//! A member's disk is replaced, full, or holds what is no longer its own; or its metadata does not come.
+//! A broker's disk is replaced, is full or holds replicas that were moved away; or the broker cannot get
+//! metadata.
 
 use cluster::metadata::Partition;
 use protocol::records::batch::batches;
@@ -10,14 +11,14 @@ use super::*;
 use crate::stored_log::StoredLog;
 
 const METADATA_SEGMENT: &str = "__cluster_metadata-0/00000000000000000000.log";
-/// A disk of size 0 is one that does not tell its size.
+/// The capacity of a full disk. Not 0, which means that the size is unknown.
 const NO_SPACE: u64 = 4096;
 const FOR_EVER: &[(&str, &str)] = &[("retention.ms", "-1")];
-/// Shows whether the partition's directory is still the same one.
+/// A marker file that shows whether the partition's directory has been recreated.
 const WITNESS: &str = "orders-0/witness";
 
 impl Run {
-    /// With a record that all brokers have.
+    /// A healthy cluster with one fully replicated record.
     fn written(seed: u64) -> Self {
         let run = Self::whole(seed, FOR_EVER);
         assert_eq!(run.produce(100, -1), ErrorCode::NONE);
@@ -32,7 +33,7 @@ impl Run {
         self.controller.borrow().image().topics.by_name(TOPIC).unwrap().partitions()[0].clone()
     }
 
-    /// Waits until it is fenced.
+    /// Kills a broker and waits until it is fenced.
     fn take_down(&mut self, at: usize) {
         self.nodes[at].crash(Crash::Killed);
         self.pass(5);
@@ -107,7 +108,7 @@ fn nothing_is_left_of_a_replica_that_was_moved_away_while_its_broker_was_down() 
         let mut run = Run::written(seed);
         run.take_down(2);
         run.nodes[2].disk.put(WITNESS, b"");
-        run.operate("replicas are taken away", |it| it.take_replicas(3));
+        run.operate("replicas are removed", |it| it.take_replicas(3));
         match how {
             "away behind a snapshot" => run.operate("a snapshot", Controller::take_snapshot),
             "away and back" => run.operate("replicas are given back", Controller::give_replicas),
@@ -115,7 +116,7 @@ fn nothing_is_left_of_a_replica_that_was_moved_away_while_its_broker_was_down() 
         }
         run.wait_for_all();
         assert_eq!(run.nodes[2].disk.contents(WITNESS), None, "{how}");
-        run.operate("replicas are given back", Controller::give_replicas);
+        run.operate("replicas are restored", Controller::give_replicas);
         run.assert_restored(2);
     }
 }
@@ -128,7 +129,7 @@ fn a_replica_that_was_never_opened_is_removed_when_it_is_moved_away() {
     run.pass(5);
     assert_eq!(run.first_partition().leader, 1);
     let (replicas, isr) = (Some(vec![2]), Some(vec![2]));
-    run.operate("replicas are taken away", |it| {
+    run.operate("replicas are removed", |it| {
         it.change_each(|_, partition| {
             let directories = Some(vec![partition.directory_of(2)?]);
             let (replicas, isr) = (replicas.clone(), isr.clone());
@@ -180,7 +181,7 @@ fn partitions_stay_readable_when_every_disk_is_full() {
 fn a_member_with_a_full_disk_follows_the_metadata_and_writes_it_later() {
     let mut run = Run::written(1);
     run.nodes[2].disk.set_capacity(NO_SPACE);
-    // More than the log has reserved ahead.
+    // Append more than the log has preallocated.
     let setting = MetadataRecord::Config(ConfigRecord {
         resource_type: ResourceKind::Topic as i8,
         resource_name: TOPIC.to_owned(),
@@ -188,7 +189,7 @@ fn a_member_with_a_full_disk_follows_the_metadata_and_writes_it_later() {
         value: Some(["0:9"; 5000].join(",")),
     });
     (0..100).for_each(|_| run.operate("a setting", |it| it.append(vec![setting.clone()])));
-    run.operate("replicas are taken away", |it| it.take_replicas(3));
+    run.operate("replicas are removed", |it| it.take_replicas(3));
     run.pass(15);
     assert!(!run.is_fenced(3));
     assert_eq!(run.nodes[2].disk.contents(FIRST_SEGMENT), None, "the removal has freed space");
@@ -245,7 +246,8 @@ fn a_lost_controller_and_the_fencing_that_follows_are_logged_sparingly() {
     }
 }
 
-/// The log had moved to the snapshot's offset, and the records behind it were applied to the image from before.
+/// Regression test: the log had moved to the snapshot's offset, and later records were applied to the old
+/// image.
 #[test]
 fn a_snapshot_is_applied_although_the_disk_fills_up_as_it_replaces_the_log() {
     let mut run = Run::written(1);

@@ -20,10 +20,10 @@ const CONSUMER: i32 = -1;
 const FOLLOWER: i32 = 2;
 const WAIT_MS: i32 = 20_000;
 
-/// A topic by its number, and a partition.
+/// A topic number and a partition index.
 type Place = (usize, i32);
 
-/// Broker 1 has two cores and leads all partitions. The others are dead, and it does not learn that.
+/// Broker 1 has two cores and leads all partitions. The other brokers are dead, which it never learns.
 fn leader(seed: u64, topics: usize, partitions: i32, replicas: &[i32]) -> Run {
     let mut run = Run::with_settings(World::new(seed, false), &["replica.lag.time.max.ms=600000"]);
     run.nodes[0].disk_us_max = 0;
@@ -46,7 +46,8 @@ fn leader(seed: u64, topics: usize, partitions: i32, replicas: &[i32]) -> Run {
     run
 }
 
-/// Partitions that the leader's fetches have visited, and its subscriptions, over both cores.
+/// The number of partitions that the leader's fetches have visited, and of its subscriptions, over both
+/// cores.
 fn counts(run: &Run) -> (u64, usize) {
     let counts = Rc::new(Cell::new(None));
     let result = counts.clone();
@@ -72,7 +73,7 @@ impl Connection {
         self.0 = Some(run.clients.wait_for(Q::NAME, sending));
     }
 
-    /// Fails long before a fetch's own wait is over.
+    /// Times out long before a fetch's `max_wait_ms`.
     fn receive<A: Message + 'static>(&mut self, run: &Run) -> A {
         let mut client = self.0.take().unwrap();
         let receiving = async move { (client.receive(Duration::from_secs(10)).await.unwrap(), client) };
@@ -91,7 +92,7 @@ impl Connection {
     }
 
     fn close(self, run: &Run) {
-        run.clients.wait_for("the end of a connection", async move { drop(self) });
+        run.clients.wait_for("the connection to close", async move { drop(self) });
         run.world.run_for(Duration::from_secs(1));
     }
 }
@@ -100,7 +101,7 @@ impl Connection {
 struct Session {
     connection: Connection,
     request: FetchRequest,
-    /// What the next request names.
+    /// The partitions that the next request lists.
     changed: Vec<Place>,
     offsets: BTreeMap<Place, i64>,
     high_watermarks: BTreeMap<Place, i64>,
@@ -137,7 +138,7 @@ impl Session {
         self.request.forgotten_topics_data.clear();
     }
 
-    /// The partitions that had records.
+    /// Receives a response and returns the partitions that had records.
     fn receive(&mut self, run: &Run) -> Vec<Place> {
         let response: FetchResponse = self.connection.receive(run);
         assert_eq!((response.error_code, response.session_id != 0), (0, self.request.session_epoch >= 0));
@@ -209,7 +210,7 @@ fn costs(partitions_per_topic: i32) -> [[u64; 2]; 2] {
     costs
 }
 
-/// Not more partitions: the time that the disk in memory takes to create logs grows with their square.
+/// More partitions would be slow: the in-memory disk takes quadratic time to create logs.
 #[test]
 fn a_fetch_of_one_ready_partition_costs_the_same_among_10_and_1000() {
     let (few, many) = (costs(1), costs(100));

@@ -1,4 +1,4 @@
-//! Followers find a way forward from every state of their log, and say so when there is none.
+//! Followers recover from every state of their log, and log it when they cannot.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -22,7 +22,7 @@ const COMPACTED: [(&str, &str); 4] = [
     ("delete.retention.ms", "3600000"),
 ];
 
-/// As [`Run::whole`], with retention and compaction every second.
+/// Like [`Run::healthy`], with retention and compaction every second.
 fn cleaning_cluster(seed: u64, settings: &[(&str, &str)]) -> Run {
     let cleanup = [
         "log.initial.task.delay.ms=100",
@@ -37,7 +37,7 @@ fn cleaning_cluster(seed: u64, settings: &[(&str, &str)]) -> Run {
     run
 }
 
-/// One batch of `count` records with this key, to the broker at `at`.
+/// Produces one batch of `count` records with this key to the broker at index `at`.
 fn write(run: &Run, at: usize, key: &str, count: usize, acks: i16) {
     let now_ms = run.clients.wait_for("the time", async { reactor::host().wall_ms() });
     let mut batch = BatchBuilder::new(BatchHeader::default());
@@ -88,7 +88,7 @@ fn kill(run: &mut Run, nodes: &[usize]) {
     run.world.run_for(SETTLE);
 }
 
-/// The third broker, which is down and behind, becomes the leader.
+/// Elects the third broker, which is down and behind.
 fn elect_third_uncleanly(run: &mut Run) {
     kill(run, &[0, 1]);
     run.start(2);
@@ -176,7 +176,7 @@ fn tombstones_stay_until_every_replica_has_them() {
         };
         write(&run, 0, "ann", 1, -1);
         if is_metadata_stale {
-            // The second broker goes on fetching, and believes that all are in sync.
+            // The second broker keeps fetching, with stale metadata in which all replicas are in the ISR.
             run.world.cut(controller::ADDRESS.ip(), run.nodes[1].address.ip());
         }
         kill(&mut run, &[2]);
@@ -249,7 +249,7 @@ fn checkpoints_fall_with_a_truncated_log_before_it_grows_again() {
     run.nodes[0].crash(Crash::PowerCut);
     assert!(checkpoints(&run).iter().all(|offset| *offset <= 1), "{:?}", checkpoints(&run));
     recover(&mut run);
-    // Compaction had removed it in favor of values that the unclean election has lost.
+    // Compaction had removed this value in favor of values that the unclean election has lost.
     let segment = run.nodes[0].disk.contents(FIRST_SEGMENT).unwrap();
     assert!(segment.windows(3).any(|bytes| bytes == b"ann"), "the acknowledged value is gone");
 }
@@ -279,7 +279,7 @@ impl io::Write for Lines {
     }
 }
 
-/// What is logged at INFO and above during the work.
+/// Returns what is logged at INFO and above while `work` runs.
 pub(super) fn logged(work: impl FnOnce()) -> String {
     logged_at(tracing::Level::INFO, work)
 }
@@ -320,7 +320,8 @@ fn an_unreachable_leader_and_the_isr_changes_that_follow_are_logged() {
 fn a_partition_that_its_leader_refuses_is_logged_with_the_error() {
     let mut run = Run::whole(1, &[]);
     let lines = logged(|| {
-        // The first broker does not learn of its new epoch, and the controller is gone before it can fence it.
+        // The first broker does not learn of its new epoch, and the controller stops before it can fence that
+        // broker.
         run.world.cut(controller::ADDRESS.ip(), run.nodes[0].address.ip());
         let change = PartitionChangeRecord { leader: 1, ..PartitionChangeRecord::default() };
         run.operate("an election", |it| it.change_each(|_, _| Some(change.clone())));

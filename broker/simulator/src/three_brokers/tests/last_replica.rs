@@ -8,7 +8,7 @@ use super::*;
 
 const SETTLE: Duration = Duration::from_secs(15);
 
-/// Only the first broker runs; all have a record.
+/// A cluster in which all replicas have one record and only the first broker runs.
 fn alone_in_the_isr() -> Run {
     let mut run = Run::whole(1, &[("retention.ms", "-1")]);
     assert_eq!(run.produce(100, -1), ErrorCode::NONE);
@@ -63,7 +63,7 @@ fn a_replica_that_is_killed_right_after_its_repair_can_lead() {
         (0..3).for_each(|_| assert_eq!(run.produce(100, -1), ErrorCode::NONE));
         assert!(run.nodes[1].stop(TIMEOUT));
         run.nodes[1].remove_directory("orders-0");
-        // Its new segment starts inside the old one.
+        // The replica's new segment starts inside the old one.
         let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 2 }];
         let topics = vec![DeleteRecordsTopic { name: TOPIC.to_owned(), partitions }];
         let _: DeleteRecordsResponse = run.ask(0, 2, DeleteRecordsRequest { topics, timeout_ms: 5000 });

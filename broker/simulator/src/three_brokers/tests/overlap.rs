@@ -1,4 +1,5 @@
-//! Followers fetch what their leader has not fsynced yet: what that gains, and a leader that loses such records.
+//! Followers fetch records that their leader has not fsynced yet: the latency that this saves, and a leader
+//! that loses such records.
 
 use storage::disk::memory::ENOSPC;
 use tracing::Level;
@@ -11,7 +12,7 @@ const TAIL: &[u8] = b"only followers have this";
 const COMMIT_LOG: [&str; 2] = ["commit_log_bytes=1048576", "segment_write_bytes=1048576"];
 const NO_COMMIT_LOG: [&str; 2] = ["commit_log_bytes=0", "segment_write_bytes=0"];
 
-/// The first broker leads. Disks take no time, and the first writes have created all files.
+/// A cluster led by the first broker. Disks have no latency, and the first writes have created all files.
 fn cluster(seed: u64, partitions: i32, settings: &[&str]) -> Run {
     let mut run = Run::with_settings(World::new(seed, false), settings);
     let brokers: Vec<SocketAddr> = run.nodes.iter().map(|node| node.address).collect();
@@ -27,7 +28,7 @@ fn cluster(seed: u64, partitions: i32, settings: &[&str]) -> Run {
     run
 }
 
-/// One request with a record for each of the first `partitions`.
+/// Sends one request with a record for each of the first `partitions` partitions.
 fn write(run: &Run, at: usize, partitions: i32, acks: i16) {
     let mut batch = BatchBuilder::new(BatchHeader::default());
     batch.append(-1, None, Some(b"value"), &[]).unwrap();
@@ -40,10 +41,10 @@ fn write(run: &Run, at: usize, partitions: i32, acks: i16) {
     assert_eq!(errors.filter(|error| error.is_err()).collect::<Vec<_>>(), []);
 }
 
-/// The leader's fsync takes this long, and before it ends both followers have stored [`TAIL`].
+/// Makes the leader's fsync take `fsync`, and has both followers store [`TAIL`] before it completes.
 fn replicate_ahead_of_the_leader(run: &Run, fsync: Duration) {
     run.nodes[0].sync_delay.set(fsync);
-    // A crash may complete the write of the first record. The second waits behind it.
+    // A crash may complete the write of the first record. The second is queued behind it.
     for value in [b"in flight", TAIL] {
         run.clients.send_unacknowledged(run.nodes[0].address, TOPIC, value.to_vec());
         run.world.run_for(Duration::from_millis(200));
@@ -120,7 +121,7 @@ fn a_leader_that_lost_its_tail_does_not_reuse_the_offsets_in_the_same_epoch() {
         (0..3).for_each(|_| write(&run, leader as usize - 1, 1, 1));
         assert_replicas_become_equal(&mut run, &format!("seed {seed}"));
         assert_eq!(count(&lines, &["resigning leaderships"]), usize::from(is_kafka_3), "seed {seed}");
-        // Whoever leads next decides whether the record survives.
+        // Whether the record survives depends on which broker leads next.
         assert_eq!(run.nodes[0].stores(TAIL), !is_last_in_isr, "seed {seed}");
     }
 }
@@ -136,7 +137,7 @@ fn a_leader_whose_write_fails_does_not_reuse_offsets_that_followers_have() {
         run.nodes[0].sync_delay.take();
         run.world.run_for(Duration::from_millis(500));
         run.nodes[0].disk.heal();
-        // Accepted or not, these must not take the place of the tail.
+        // Whether accepted or not, these records must not overwrite the tail.
         (0..3).for_each(|_| _ = run.produce(100, 1));
         assert_replicas_become_equal(&mut run, &format!("seed {seed}"));
         assert!(run.nodes[0].stores(TAIL), "seed {seed}");

@@ -1,4 +1,4 @@
-//! Partitions that are not as they should be, or not yet where they are to be.
+//! Finds partitions that are unhealthy or being reassigned.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::cli::client::cluster::Place;
 use crate::cli::client::{Client, ClientError, Partition};
 use crate::cli::cluster::survey::Survey;
 
-/// A partition that somebody should look after.
+/// A partition that needs attention.
 #[derive(Serialize)]
 pub(super) struct Finding {
     pub(super) topic: String,
@@ -21,20 +21,20 @@ pub(super) struct Finding {
     pub(super) is_without_leader: bool,
     pub(super) is_under_replicated: bool,
     pub(super) is_under_min_isr: bool,
-    /// Replicas that are damaged or in a failed directory, on brokers that are up.
+    /// Replicas that are corrupt or in a failed log directory, on brokers that are up.
     pub(super) offline: Vec<i32>,
     pub(super) behind: Vec<Behind>,
 }
 
-/// A replica that is not in sync.
+/// A replica that is not in the ISR.
 #[derive(Serialize)]
 pub(super) struct Behind {
     pub(super) broker: i32,
-    /// Null where it, or the leader, does not say.
+    /// The lag in offsets. Null if the replica or the leader did not report its log end offset.
     pub(super) offsets: Option<i64>,
 }
 
-/// A partition on its way.
+/// A partition that is being reassigned.
 #[derive(Serialize)]
 pub(super) struct Moving {
     pub(super) topic: String,
@@ -64,13 +64,14 @@ pub(super) fn find(client: &mut Client, survey: &Survey) -> Result<Vec<Finding>,
     Ok(found)
 }
 
-/// A replica that is on its way to a new broker is not missed yet.
+/// Returns a finding if the partition is unhealthy. A replica that a reassignment is adding does not count as
+/// missing from the ISR.
 fn judge(place: &Place, partition: Partition, adding: &[i32], least: Option<usize>) -> Option<Finding> {
     let Partition { index, leader, replicas, isr, offline, .. } = partition;
     let is_without_leader = leader.is_none();
     let expected = replicas.len().saturating_sub(adding.len());
     let is_under_replicated = replicas.iter().any(|id| !isr.contains(id) && !adding.contains(id));
-    // Kafka: producers of a topic with fewer replicas than that are answered when it has them all.
+    // Kafka: `min.insync.replicas` is capped at the topic's replication factor.
     let is_under_min_isr = least.is_some_and(|least| isr.len() < least.min(expected));
     let behind = replicas.iter().filter(|id| !isr.contains(id));
     let behind = behind.map(|id| Behind { broker: *id, offsets: None }).collect();
@@ -89,7 +90,7 @@ fn judge(place: &Place, partition: Partition, adding: &[i32], least: Option<usiz
     })
 }
 
-/// By how much replicas are behind: the end of their logs, compared with the leader's.
+/// Fills in the lag of each replica, by comparing its log end offset with the leader's.
 fn measure(client: &mut Client, survey: &Survey, found: &mut [Finding]) {
     let mut asked: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
     for it in found.iter() {
@@ -99,7 +100,7 @@ fn measure(client: &mut Client, survey: &Survey, found: &mut [Finding]) {
     }
     let mut ends: BTreeMap<i32, BTreeMap<Place, i64>> = BTreeMap::new();
     for (broker, places) in asked {
-        // Whoever said nothing of its directories would not be heard now, either.
+        // A broker that did not describe its log directories would not respond now either.
         if survey.broker(broker).is_some_and(|it| !it.node.is_fenced && !it.held.is_empty()) {
             ends.insert(broker, client.replica_ends(broker, &places).unwrap_or_default());
         }
@@ -150,7 +151,7 @@ mod tests {
         assert_eq!(judged(Some(1), &[1, 2, 3], &[1], &[], 2), Some((false, true, true)));
         assert_eq!(judged(None, &[1], &[1], &[], 1), Some((true, false, false)));
         assert_eq!(judged(Some(1), &[1], &[1], &[], 2), None);
-        // Broker 3 gets it in the place of broker 1.
+        // Broker 3 replaces broker 1.
         assert_eq!(judged(Some(1), &[3, 2, 1], &[1, 2], &[3], 2), None);
         assert_eq!(judged(Some(1), &[3, 2, 1], &[1], &[3], 1), Some((false, true, false)));
         // A new replica in the ISR does not make up for an old one that has left it.

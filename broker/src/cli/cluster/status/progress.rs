@@ -1,4 +1,5 @@
-//! Whether reassignments make progress. No API tells, so their new replicas are watched for a few seconds.
+//! Detects whether reassignments make progress. No API reports this, so their new replicas are sampled for a
+//! few seconds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,7 +37,7 @@ struct Watched {
     has_advanced: bool,
 }
 
-/// Of each reassigned partition with a replica outside the ISR.
+/// Returns the progress of each reassigned partition that has a new replica outside the ISR.
 pub(super) fn watch(client: &mut Client, survey: &Survey) -> Result<BTreeMap<Place, Progress>, ClientError> {
     let mut watched = new_replicas(survey, &throttled_topics(client, survey));
     let mut patience = Patience::new(WATCH_MAX);
@@ -56,7 +57,7 @@ fn throttled_topics(client: &mut Client, survey: &Survey) -> BTreeSet<String> {
     let topics: BTreeSet<&String> = survey.reassignments.keys().map(|(topic, _)| topic).collect();
     let mut throttled = BTreeSet::new();
     for setting in THROTTLES.into_iter().filter(|_| !topics.is_empty()) {
-        // Without the right to describe configs, no throttle excuses anything.
+        // Without permission to describe configs, no topic is treated as throttled.
         let values = client.topic_setting(setting, topics.iter().copied().cloned()).unwrap_or_default();
         throttled.extend(values.into_iter().filter(|(_, value)| !value.is_empty()).map(|(topic, _)| topic));
     }
@@ -82,7 +83,7 @@ fn new_replicas(survey: &Survey, throttled: &BTreeSet<String>) -> Vec<Watched> {
 }
 
 fn sample(client: &mut Client, survey: &Survey, watched: &mut [Watched]) {
-    // One that has not responded to the survey would make each sample wait for a timeout.
+    // Skip brokers that did not respond to the survey, because each sample would wait for a timeout.
     for broker in survey.brokers.iter().filter(|it| !it.node.is_fenced && it.trouble.is_none()) {
         let is_asked = |it: &Watched| it.broker == broker.node.id && !it.has_advanced;
         let places: Vec<Place> =

@@ -1,4 +1,4 @@
-//! Indexes, producer snapshots and text files: all that is read as a whole.
+//! Prints the files that are read into memory at once: indexes, producer snapshots and text files.
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ use crate::cli::failure::Failure;
 use crate::cli::log::{name, read};
 use crate::cli::output::Output;
 
-/// With the base offset where the content is relative to it.
+/// The file type, with the base offset for files whose contents are relative to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     OffsetIndex(i64),
@@ -24,7 +24,7 @@ pub(super) enum Kind {
     Text,
 }
 
-/// Returns what is wrong, if something is.
+/// Prints the file. Returns a description of the corruption, if any.
 pub(super) fn dump(path: &Path, kind: Kind, output: &mut Output<'_>) -> Result<Option<String>, Failure> {
     let bytes = read(path)?;
     let lines = match kind {
@@ -100,7 +100,7 @@ fn producer(entry: &SnapshotEntry) -> String {
     )
 }
 
-/// As it is, once it was understood.
+/// Validates a text file and returns its lines unchanged.
 fn text(name: &str, bytes: &[u8]) -> Result<Vec<String>, Damage> {
     match name {
         format::LEADER_EPOCHS => checkpoint::parse_epochs(bytes).map(|_| ())?,

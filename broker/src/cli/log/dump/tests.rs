@@ -1,4 +1,4 @@
-//! Apache Kafka's own files, and what its own tool says of them.
+//! Dumps files written by Apache Kafka and compares the output with that of Kafka's own tool.
 
 use std::fs;
 
@@ -122,7 +122,7 @@ fn damage_is_told_with_its_place_and_the_rest_is_still_shown() {
     fs::write(&path, [&bytes[..72], &[0; 4096]].concat()).unwrap();
     let (lines, damaged) = dumped(&path, false, false);
     assert_eq!((damaged, lines.len()), (0, 3));
-    assert!(lines[2].starts_with("4096 bytes of room from byte 72"));
+    assert!(lines[2].starts_with("4096 bytes of preallocated space from byte 72"));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! A data directory: its partitions, and how far each of them is known to be settled.
+//! Verifies a data directory: finds its partitions, and the offset up to which each is known to be durable.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,7 +21,7 @@ use crate::server::dir_lock::DirLock;
 pub(super) struct Directory {
     path: PathBuf,
     partitions: Vec<Partition>,
-    /// False for the folder of a single partition, whose directory is somewhere else.
+    /// False if only a single partition's directory is being verified.
     is_whole: bool,
     _lock: Option<DirLock>,
 }
@@ -31,7 +31,7 @@ type Offsets = BTreeMap<(String, i32), i64>;
 impl Directory {
     pub(super) fn open(path: &Path) -> Result<Self, Failure> {
         if !path.is_dir() {
-            let what = if path.exists() { "is no directory" } else { "does not exist" };
+            let what = if path.exists() { "is not a directory" } else { "does not exist" };
             return Err(Failure::failed(format!("{} {what}", path.display())));
         }
         let entries = listed(path)?;
@@ -45,7 +45,7 @@ impl Directory {
         if folders.is_empty() && !path.join(format::META_PROPERTIES).exists() {
             let text = format!("{} holds neither partitions nor meta.properties", path.display());
             return Err(
-                Failure::failed(text).next("name a data directory (log.dirs) or the folder of a partition")
+                Failure::failed(text).next("pass a data directory (log.dirs) or a partition's directory")
             );
         }
         let lock = if is_whole {
@@ -70,7 +70,8 @@ impl Directory {
         files.map(|(_, _, path)| bytes(path)).sum()
     }
 
-    /// Those that a broker would find if it were started on this metadata log; `None` if there is none, or it cannot be read.
+    /// Returns the epochs that a broker would find in this directory's metadata log, or `None` if the log is
+    /// missing or unreadable.
     pub(super) fn epochs(&self) -> Option<Epochs> {
         let owner =
             checkpoint::parse_meta_properties(&read(&self.path.join(format::META_PROPERTIES)).ok()?).ok()?;
@@ -96,8 +97,8 @@ impl Directory {
         let directory_id = self.identity(findings)?;
         let ours_since = epochs.map_or(0, |epochs| epochs.ours_since);
         let catalogue = self.catalogue(directory_id, ours_since, findings)?;
-        // A broker that keeps a catalogue writes Kafka's checkpoints when it stops. Later they may speak of a topic that was
-        // deleted and made anew.
+        // A broker that keeps a catalogue writes Kafka's checkpoints only at shutdown. After a later crash
+        // they may describe a topic that has been deleted and recreated.
         let kafka_ran_last = epochs.is_some_and(|epochs| epochs.kafka_ran_last());
         let has_checkpoints = is_clean || kafka_ran_last || catalogue.cores.is_empty();
         for partition in &self.partitions {
@@ -126,7 +127,7 @@ impl Directory {
             return Ok(Uuid::ZERO);
         }
         if !path.exists() {
-            findings.note(&path, None, "is missing: the directory does not say whose it is")?;
+            findings.note(&path, None, "is missing, so the directory's broker is unknown")?;
             return Ok(Uuid::ZERO);
         }
         match checkpoint::parse_meta_properties(&read(&path)?) {
@@ -138,7 +139,8 @@ impl Directory {
         }
     }
 
-    /// What was on stable storage when the broker last took stock, if nobody else ran since.
+    /// Reads the catalogue, which records what was durable when it was written. It is ignored if Apache Kafka
+    /// has run since.
     fn catalogue(
         &self,
         directory_id: Uuid,
@@ -152,13 +154,13 @@ impl Directory {
         }
         let known = Known::merge(files, ours_since);
         for (file, damage) in &known.unusable {
-            let what = format!("{}; the next start makes it anew", damage.found);
+            let what = format!("{}; the next start rebuilds it", damage.found);
             findings.note(&self.path.join(file), Some(damage.position), &what)?;
         }
         Ok(known)
     }
 
-    /// A checkpoint file; empty if it is not there or damaged.
+    /// Reads an offset checkpoint file. Returns an empty map if it is missing or corrupt.
     fn offsets(&self, file: &str, findings: &mut Findings<'_>) -> Result<Offsets, Failure> {
         let path = self.path.join(file);
         if !self.is_whole || !path.exists() {

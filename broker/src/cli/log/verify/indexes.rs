@@ -1,4 +1,5 @@
-//! The indexes of a segment, walked along with its batches: an entry must lead to where a reader finds what it looks for.
+//! Verifies a segment's indexes while its batches are scanned. Each entry must point to a position from which
+//! a reader finds the indexed data.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -15,10 +16,10 @@ use super::{Findings, Severity};
 use crate::cli::failure::Failure;
 use crate::cli::log::read;
 
-/// Entries that no batch was found for yet, each with its place in the file.
+/// The index entries that have not been matched to a batch yet, each with its position in the index file.
 pub(super) struct Indexes<'a> {
     segment: &'a Segment<'a>,
-    /// An index above the recovery point may be torn; the next start makes it anew.
+    /// An index above the recovery point may be torn, and the next start rebuilds it.
     severity: Severity,
     /// Offset and position.
     offsets: VecDeque<(u64, i64, u64)>,
@@ -49,14 +50,14 @@ impl<'a> Indexes<'a> {
                 findings.note(
                     segment.log,
                     None,
-                    &format!("has no {kind} index; the next start makes one"),
+                    &format!("has no {kind} index; the next start rebuilds it"),
                 )?;
             }
         }
         Ok(Self { segment, severity, offsets, times, aborted, max_timestamp: i64::MIN })
     }
 
-    /// The next batch of the segment.
+    /// Checks the index entries up to the segment's next batch.
     pub(super) fn pass(
         &mut self,
         position: u64,
@@ -64,14 +65,14 @@ impl<'a> Indexes<'a> {
         findings: &mut Findings<'_>,
     ) -> Result<(), Failure> {
         while let Some((at, offset, _)) = next_if(&mut self.offsets, |(.., target)| *target < position) {
-            let what = format!("the entry for offset {offset} leads to where no batch begins");
+            let what = format!("the entry for offset {offset} points to a position where no batch starts");
             self.found(self.segment.offset_index, at, &what, findings)?;
         }
         while let Some((at, offset, _)) = next_if(&mut self.offsets, |(.., target)| *target == position) {
-            // A reader goes on from here to find this offset or a later one.
+            // A reader scans forward from this batch to find this offset or a later one.
             if !(batch.base_offset()..=batch.last_offset()).contains(&offset) {
                 let (first, last) = (batch.base_offset(), batch.last_offset());
-                let what = format!("the entry for offset {offset} leads to a batch with {first} to {last}");
+                let what = format!("the entry for offset {offset} points to a batch with offsets {first} to {last}");
                 self.found(self.segment.offset_index, at, &what, findings)?;
             }
         }
@@ -82,7 +83,8 @@ impl<'a> Indexes<'a> {
             if self.max_timestamp > timestamp {
                 let latest = self.max_timestamp;
                 let what = format!(
-                    "the entry says that nothing up to offset {offset} is later than {timestamp}, but {latest} is"
+                    "the entry claims that nothing up to offset {offset} is later than {timestamp}, but \
+                     a batch has timestamp {latest}"
                 );
                 self.found(self.segment.time_index, at, &what, findings)?;
             }
@@ -98,14 +100,14 @@ impl<'a> Indexes<'a> {
         Ok(())
     }
 
-    /// The segment ended at this position.
+    /// Reports the entries that point beyond `end`, the size of the segment.
     pub(super) fn finish(self, end: u64, findings: &mut Findings<'_>) -> Result<(), Failure> {
         let beyond = |file: Option<&Path>, at: Option<u64>, findings: &mut Findings<'_>| match (file, at) {
             (Some(file), Some(at)) => findings.found(
                 self.severity,
                 file,
                 Some(at),
-                &format!("entries for what lies beyond the segment's {end} bytes"),
+                &format!("entries point beyond the segment's {end} bytes"),
             ),
             _ => Ok(()),
         };
@@ -121,7 +123,7 @@ impl<'a> Indexes<'a> {
         what: &str,
         findings: &mut Findings<'_>,
     ) -> Result<(), Failure> {
-        findings.found(self.severity, file.expect("only a file has entries"), Some(at), what)
+        findings.found(self.severity, file.expect("entries exist only if the index file does"), Some(at), what)
     }
 }
 
@@ -131,7 +133,7 @@ fn next_if<T: Copy>(entries: &mut VecDeque<T>, is_due: impl Fn(&T) -> bool) -> O
     Some(next)
 }
 
-/// The entries of a file; none if it is not there or damaged.
+/// Decodes an index file. Returns no entries if it is missing or corrupt.
 fn decoded<T>(
     file: Option<&Path>,
     severity: Severity,

@@ -1,4 +1,4 @@
-//! One partition's folder: segments in order, and the files that speak about all of them.
+//! Verifies one partition's directory: its segments in order, and the files that cover the entire log.
 
 use std::path::{Path, PathBuf};
 
@@ -16,30 +16,30 @@ use crate::cli::log::read;
 
 pub(super) struct Partition {
     folder: PathBuf,
-    /// Those in use, by name, and so by base offset.
+    /// The live segment files, sorted by name and therefore by base offset.
     files: Vec<(i64, SegmentFile, PathBuf)>,
 }
 
-/// Below which offsets everything must be as it was written.
+/// The offsets below which the log is known to be durable and must be intact.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settled {
-    /// The broker stopped in order: everything is settled.
+    /// The broker shut down cleanly, so the entire log is durable.
     pub(super) is_clean: bool,
     pub(super) recovery_point: i64,
     pub(super) high_watermark: i64,
-    /// Compaction may have taken records out below.
+    /// Compaction may have removed records below this offset.
     pub(super) cleaned_before: i64,
-    /// Only the folder is there, not the directory that would tell.
+    /// Only the partition's directory is being verified, so the data directory's checkpoints are unavailable.
     pub(super) is_alone: bool,
 }
 
 impl Settled {
-    /// Whether what ends before this offset was flushed and acknowledged.
+    /// Whether the records before `end_offset` are known to be fsynced and acknowledged.
     pub(super) fn covers(&self, end_offset: i64) -> bool {
         self.is_clean || end_offset <= self.recovery_point.max(self.high_watermark)
     }
 
-    /// How bad it is if what ends before this offset is not as it should be.
+    /// Returns the severity of a defect in data that ends before `end_offset`.
     pub(super) fn severity(&self, end_offset: i64) -> Severity {
         if self.covers(end_offset) { Severity::Damage } else { Severity::Note }
     }
@@ -49,7 +49,8 @@ impl Partition {
     pub(super) fn open(folder: &Path) -> Result<Self, Failure> {
         let mut files = Vec::new();
         for path in listed(folder)? {
-            // What compaction or retention set aside belongs to nobody any more.
+            // Skip files that compaction or retention has renamed, because they are no longer part of the
+            // log.
             if let Some((base_offset, file, Fate::InUse)) = parse_segment_file_name(name(&path)) {
                 files.push((base_offset, file, path));
             }
@@ -124,7 +125,7 @@ impl Partition {
         }
     }
 
-    /// `None` if the file is not there or says nothing that can be relied on.
+    /// Returns `None` if the leader epoch checkpoint is missing or invalid.
     fn leader_epochs(&self, findings: &mut Findings<'_>) -> Result<Option<LeaderEpochs>, Failure> {
         let path = self.folder.join(format::LEADER_EPOCHS);
         if !path.exists() {
@@ -136,7 +137,7 @@ impl Partition {
                 if epochs.entries() == entries {
                     return Ok(Some(epochs));
                 }
-                findings.damage(&path, None, "epochs and their first offsets do not rise")?;
+                findings.damage(&path, None, "the epochs and their start offsets are not increasing")?;
                 Ok(None)
             }
             Err(damage) => {

@@ -1,4 +1,4 @@
-//! One segment: every batch in order, and its indexes beside it.
+//! Verifies one segment: every batch in order, together with its indexes.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -24,29 +24,29 @@ pub(super) struct Segment<'a> {
     pub(super) offset_index: Option<&'a Path>,
     pub(super) time_index: Option<&'a Path>,
     pub(super) aborted_index: Option<&'a Path>,
-    /// `None` for the last segment, which is still written to.
+    /// `None` for the active segment.
     pub(super) next_base_offset: Option<i64>,
 }
 
-/// What is known of a partition while its segments are walked.
+/// The state carried from segment to segment while a partition is scanned.
 pub(super) struct Walk {
     pub(super) settled: Settled,
     epochs: Option<LeaderEpochs>,
     is_deep: bool,
     decompressor: Decompressor,
-    /// The offset that comes next; `None` before the first batch and behind a place where reading stopped.
+    /// The next expected offset. `None` before the first batch and after unreadable data.
     next_offset: Option<i64>,
     epoch: i32,
 }
 
-const UNFINISHED: &str = "an append that was never finished; the next start removes it";
+const UNFINISHED: &str = "a torn append; the next start removes it";
 
 impl Walk {
     pub(super) fn new(settled: Settled, epochs: Option<LeaderEpochs>, is_deep: bool) -> Self {
         Self { settled, epochs, is_deep, decompressor: Decompressor::new(), next_offset: None, epoch: -1 }
     }
 
-    /// Behind the last batch, if all could be read.
+    /// Returns the offset after the last batch, if the end of the log was readable.
     pub(super) fn end_offset(&self) -> Option<i64> {
         self.next_offset
     }
@@ -59,7 +59,7 @@ impl Segment<'_> {
         let mut file = BatchFile::open(self.log).map_err(failed)?;
         if walk.next_offset.is_some_and(|next| next > self.base_offset) {
             let what =
-                format!("begins at offset {} although the segment before it goes on", self.base_offset);
+                format!("starts at offset {}, which overlaps the previous segment", self.base_offset);
             findings.damage(self.log, None, &what)?;
         }
         walk.next_offset = walk.next_offset.or(Some(self.base_offset));
@@ -76,7 +76,8 @@ impl Segment<'_> {
                                 break;
                             }
                         }
-                        // Nothing that it says can be relied on, but its length leads to the next one.
+                        // The batch's contents cannot be trusted, but its length still leads to the next
+                        // batch.
                         walk.next_offset = None;
                     } else {
                         self.check_batch(position, &batch, walk, findings)?;
@@ -117,7 +118,7 @@ impl Segment<'_> {
             }
         }
         if batch.last_offset() < base_offset {
-            damage("the last offset lies before the first", findings)?;
+            damage("the batch's last offset is lower than its base offset", findings)?;
         }
         self.check_epoch(position, batch, walk, findings)?;
         match check_records(batch, walk) {
@@ -142,7 +143,7 @@ impl Segment<'_> {
         let noted = walk.epochs.as_ref().and_then(|epochs| epochs.epoch_at(batch.base_offset()));
         match noted {
             Some(noted) if noted != epoch && epoch >= 0 => {
-                let what = format!("leader epoch {epoch} where the checkpoint says {noted}");
+                let what = format!("leader epoch {epoch}, but the checkpoint has {noted}");
                 let severity = walk.settled.severity(batch.next_offset());
                 findings.found(severity, self.log, Some(position), &what)
             }
@@ -150,17 +151,17 @@ impl Segment<'_> {
         }
     }
 
-    /// The file goes on, but not with a batch.
+    /// Handles trailing bytes that are not a batch.
     fn stop(&self, stopped: &Stopped, walk: &mut Walk, findings: &mut Findings<'_>) -> Result<(), Failure> {
         let (bytes, at) = (stopped.bytes_left, Some(stopped.position));
         let next = walk.next_offset.unwrap_or(self.base_offset);
-        // Whether what is here should have been readable.
+        // Whether a batch is expected at this position.
         let goes_on = self.next_base_offset.is_some_and(|base| base > next)
             || (walk.settled.covers(next + 1) && !walk.settled.is_clean);
         if stopped.is_zero && !goes_on {
-            // Room that was made ahead. A clean stop takes it back, though not every broker does.
+            // Preallocated space. A clean shutdown truncates it, though not with every broker.
             return match walk.settled.is_clean {
-                true => findings.note(self.log, at, &format!("{bytes} zero bytes of room")),
+                true => findings.note(self.log, at, &format!("{bytes} zero bytes of preallocated space")),
                 false => Ok(()),
             };
         }
@@ -174,7 +175,8 @@ impl Segment<'_> {
         }
     }
 
-    /// What the broker would make of it: only behind what was flushed, and at the very end, can an append be torn.
+    /// Classifies invalid data as recovery would. An append can be torn only at the end of the log, after the
+    /// durable offset.
     fn verdict(&self, position: u64, why: &str, walk: &Walk) -> Result<Verdict, Failure> {
         let failed = |error| unreadable(self.log, &error);
         let offset = walk.next_offset.unwrap_or(self.base_offset);
@@ -201,7 +203,7 @@ fn check_records(batch: &BatchView<'_>, walk: &mut Walk) -> Result<(), String> {
     {
         let record = record.map_err(|error| error.to_string())?;
         if record.offset_delta < next_delta || record.offset_delta > batch.last_offset_delta() {
-            return Err(format!("offset {} of a record does not fit its batch", batch.offset_of(&record)));
+            return Err(format!("record offset {} is out of order or outside its batch", batch.offset_of(&record)));
         }
         next_delta = record.offset_delta.saturating_add(1);
     }

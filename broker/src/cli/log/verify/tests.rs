@@ -1,4 +1,4 @@
-//! Apache Kafka's own files, whole and with damage of every kind.
+//! Verifies files written by Apache Kafka, both intact and with every kind of corruption.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ use storage::checkpoint;
 use super::*;
 use crate::cli::scratch::Folder;
 
-/// What was found, and how many places are damaged.
+/// Returns the printed findings and the number of corruptions.
 fn verified(dir: &Path) -> (Vec<String>, u64) {
     let mut bytes = Vec::new();
     let mut findings = Findings::new(Output::to(&mut bytes, false));
@@ -20,14 +20,15 @@ fn verified(dir: &Path) -> (Vec<String>, u64) {
     (String::from_utf8(bytes).unwrap().lines().map(str::to_owned).collect(), damaged)
 }
 
-/// The one place that is damaged.
+/// Asserts that there is exactly one corruption, and returns its line.
 fn damage(dir: &Path) -> String {
     let (mut lines, damaged) = verified(dir);
     assert_eq!((lines.len(), damaged), (1, 1), "{lines:?}");
     lines.pop().unwrap()
 }
 
-/// Kafka's directory without the partition whose segments were left out for their size.
+/// Returns a copy of Kafka's data directory, without the partition whose segments were too large for the
+/// fixture.
 fn directory(state: &str) -> Folder {
     let folder = Folder::of_kafka(state);
     fs::remove_dir_all(folder.path().join("plain-0")).unwrap();
@@ -47,7 +48,7 @@ fn what_kafka_wrote_is_sound() {
     for state in ["clean", "recovered"] {
         let folder = directory(state);
         assert_eq!(verified(folder.path()), (vec![], 0), "{state}");
-        assert_eq!(verified(&folder.path().join("txn-0")), (vec![], 0), "a folder by itself");
+        assert_eq!(verified(&folder.path().join("txn-0")), (vec![], 0), "a single partition directory");
     }
 }
 
@@ -68,7 +69,7 @@ fn bad_length_ends_a_segment_and_is_told_once() {
         lines[0].contains(" at byte 526: a batch of 2130") && lines[0].contains("720 bytes cannot be read"),
         "{lines:?}"
     );
-    assert_eq!(damaged, 2, "and the time index speaks of what is beyond: {lines:?}");
+    assert_eq!(damaged, 2, "the time index also points beyond the readable part: {lines:?}");
 }
 
 #[test]
@@ -111,9 +112,9 @@ fn indexes_that_disagree_are_found() {
     fs::write(&offset_index, entry(9, 526)).unwrap();
     assert_eq!(verified(folder.path()), (vec![], 0));
     fs::write(&offset_index, entry(10, 526)).unwrap();
-    assert!(damage(folder.path()).contains("offset 10 leads to a batch with 5 to 9"));
+    assert!(damage(folder.path()).contains("offset 10 points to a batch with offsets 5 to 9"));
     fs::write(&offset_index, entry(9, 527)).unwrap();
-    assert!(damage(folder.path()).contains("offset 9 leads to where no batch begins"));
+    assert!(damage(folder.path()).contains("offset 9 points to a position where no batch starts"));
     fs::write(&offset_index, b"").unwrap();
 
     edit(&folder.path().join("txn-0/00000000000000000000.txnindex"), |bytes| bytes[25] = 6);
@@ -126,7 +127,7 @@ fn epochs_and_checkpoints_are_checked() {
     fs::write(folder.path().join("codecs-0/leader-epoch-checkpoint"), "0\n2\n0 0\n3 20\n").unwrap();
     let (lines, damaged) = verified(folder.path());
     assert_eq!(damaged, 2, "{lines:?}");
-    assert!(lines[0].contains(" at byte 1013: leader epoch 0 where the checkpoint says 3"), "{lines:?}");
+    assert!(lines[0].contains(" at byte 1013: leader epoch 0, but the checkpoint has 3"), "{lines:?}");
     fs::write(folder.path().join("codecs-0/leader-epoch-checkpoint"), "0\n1\n0 0\n").unwrap();
 
     edit(&folder.path().join("txn-0/00000000000000000011.snapshot"), |bytes| bytes[12] ^= 1);
@@ -151,7 +152,7 @@ fn unfinished_append_after_an_unclean_stop_is_no_damage() {
         lines[0].starts_with("note: ")
             && lines[0].contains(" at byte 1246: a batch of 526 bytes where 100 are left")
     );
-    // Below the recovery point nothing may be cut off.
+    // Truncation below the recovery point is corruption.
     fs::write(&log, &whole[..whole.len() - 1]).unwrap();
     let (lines, damaged) = verified(folder.path());
     assert_eq!(damaged, 1, "{lines:?}");
@@ -166,7 +167,7 @@ fn unfinished_append_after_an_unclean_stop_is_no_damage() {
 fn batch_of_a_torn_flight_is_judged_as_the_broker_does() {
     let folder = directory("clean");
     fs::remove_file(folder.path().join(".kafka_cleanshutdown")).unwrap();
-    // A batch behind the recovery point, written in part: a sector of it is still blank.
+    // A partially written batch after the recovery point: one of its sectors is still zero.
     let log = folder.path().join(CODECS);
     let whole = fs::read(&log).unwrap();
     let mut builder =
@@ -182,7 +183,7 @@ fn batch_of_a_torn_flight_is_judged_as_the_broker_does() {
         lines[0].starts_with("note: ") && lines[0].contains(" at byte 1246: the checksum is"),
         "{lines:?}"
     );
-    // All of it was written, and so it was changed later.
+    // Every sector was written, so the batch was corrupted later.
     edit(&log, |bytes| bytes[2048..2560].fill(b'y'));
     assert!(damage(folder.path()).contains(" at byte 1246: the checksum is"));
 }
@@ -201,7 +202,8 @@ fn a_part_of_a_directory_is_verified_and_an_empty_one_refused() {
     assert!(refused(Folder::new("empty").path()));
 }
 
-/// A directory of Apache Kafka's with its metadata log, in which a catalogue of ours says that a log once went on further.
+/// Uses a Kafka data directory with its metadata log, plus a stale Millstream catalogue in which one log is
+/// longer.
 #[test]
 fn a_catalogue_from_before_apache_kafka_ran_says_nothing() {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/metadata/fixtures/snapshots");
@@ -222,7 +224,7 @@ fn a_catalogue_from_before_apache_kafka_ran_says_nothing() {
         [catalogue::encode(&header, &[Frame::new(&entry)]), Frame::new(&entry).as_bytes().to_vec()];
     fs::write(folder.path().join(catalogue::file_name(0)), catalogue.concat()).unwrap();
     assert_eq!(verified(folder.path()), (vec![], 0));
-    // As if every run since had been ours.
+    // Pretend that only Millstream has run since the catalogue was written.
     let quorum_state = folder.path().join("__cluster_metadata-0/quorum-state");
     fs::write(quorum_state, r#"{"leaderId":1,"leaderEpoch":1,"millstreamSince":1,"data_version":1}"#)
         .unwrap();

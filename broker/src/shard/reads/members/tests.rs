@@ -7,7 +7,7 @@ use super::*;
 
 const VERSION: i16 = 12;
 
-/// Takes in a request for these partitions and offsets. Returns the partitions that had to be resolved.
+/// Applies a request for these partitions and offsets. Returns the partitions that had to be resolved.
 fn request(members: &mut Members, is_full: bool, named: &[(i32, i64)], forgotten: &[i32]) -> Vec<i32> {
     let partition = |&(partition, fetch_offset): &(i32, i64)| fetch_request::FetchPartition {
         partition,
@@ -39,7 +39,7 @@ fn request(members: &mut Members, is_full: bool, named: &[(i32, i64)], forgotten
     resolved
 }
 
-/// The slots whose reads are queued for the watch, with their offsets; None for a removal.
+/// Returns the slots whose reads are queued for the watch, with their offsets; `None` for a removal.
 fn sent(members: &mut Members) -> Vec<(Slot, Option<i64>)> {
     let reads = std::mem::take(&mut members.links.0[0].changes).reads;
     reads.into_iter().map(|(slot, read)| (slot, read.map(|(read, _)| read.ask.offset))).collect()
@@ -49,7 +49,7 @@ fn found(high_watermark: i64, bytes: usize) -> Found {
     Found { high_watermark, log_start_offset: 0, bytes, ..Found::refused(ErrorCode::NONE) }
 }
 
-/// Of partitions 0 to 2 in slots 0 to 2, opened by a response with records of partition 0.
+/// A session with partitions 0 to 2 in slots 0 to 2, opened by a response with records of partition 0.
 fn session() -> Members {
     let mut members = Members::new(1);
     assert_eq!(request(&mut members, true, &[(0, 0), (1, 0), (2, 0)], &[]), [0, 1, 2]);
@@ -60,7 +60,7 @@ fn session() -> Members {
     members
 }
 
-/// The incremental response to these results: partitions and errors.
+/// Returns the partitions and errors of the incremental response to these results.
 fn respond(members: &mut Members, results: Vec<(Slot, Found)>) -> Vec<(i32, ErrorCode)> {
     members.record(results);
     members.select_news();

@@ -1,4 +1,5 @@
-//! Each side of ours against the other side of rustls' own connection, which shares no line with it that cuts or counts records.
+//! Tests each of our sides against a regular rustls connection, which shares no framing or counting code with
+//! ours.
 
 use std::io::{Read, Write};
 use std::sync::Arc;
@@ -45,7 +46,7 @@ fn name() -> ServerName<'static> {
 struct Pair {
     ours: Records,
     theirs: Connection,
-    /// What they have sent and we have not opened.
+    /// Bytes that rustls has sent and our side has not decrypted yet.
     heard: BytesMut,
 }
 
@@ -81,7 +82,7 @@ impl Pair {
         Self { ours: ours.into_records().unwrap(), theirs, heard }
     }
 
-    /// The records that they make of it.
+    /// Has rustls encrypt `plain`, and returns the records.
     fn they_say(&mut self, plain: &[u8]) -> Vec<u8> {
         self.theirs.writer().write_all(plain).unwrap();
         sent(&mut self.theirs)
@@ -130,7 +131,7 @@ fn receive(connection: &mut Connection, mut records: &[u8]) -> Result<Vec<u8>, E
     while !records.is_empty() {
         connection.read_tls(&mut records).unwrap();
         connection.process_new_packets()?;
-        // It ends with "nothing more yet".
+        // The read ends with `WouldBlock`.
         let _ = connection.reader().read_to_end(&mut plain);
     }
     Ok(plain)
@@ -144,7 +145,7 @@ fn both_sides_speak_each_cipher_and_say_farewell() {
         pair.theirs.send_close_notify();
         let farewell = sent(&mut pair.theirs);
         assert_eq!(pair.we_hear(&[&farewell[..], &[0xff; 9]].concat()), b"");
-        assert_eq!(pair.ours.has_ended(), Ok(true), "and what follows is not looked at");
+        assert_eq!(pair.ours.has_ended(), Ok(true), "bytes after close_notify are ignored");
         receive(&mut pair.theirs, &pair.ours.farewell().unwrap()).unwrap();
         assert_eq!(pair.theirs.reader().read(&mut [0]).unwrap(), 0);
     }
@@ -188,7 +189,7 @@ fn no_changed_bit_goes_unnoticed() {
             let mut pair = Pair::served_by(server.clone(), suite, usize::MAX);
             let mut records = pair.they_say(b"pay 1");
             records[at] ^= 1 << (at % 8);
-            // If it says that it is longer, there is that much.
+            // Supply enough bytes in case the flipped bit increased the length.
             records.extend(pair.they_say(&[7; 40_000]));
             assert_eq!(pair.we_hear(&records), b"", "byte {at} of {suite}");
             assert!(pair.ours.has_ended().is_err(), "byte {at} of {suite}");
@@ -242,7 +243,7 @@ fn a_key_that_is_used_up_is_replaced_or_ends_the_connection() {
     let three = [7; 3 * PLAIN_BYTES_MAX];
     let (mut newer, mut older) = (Pair::serving(TLS13), Pair::serving(TLS12));
     for pair in [&mut newer, &mut older] {
-        assert!(pair.ours.sealed_max < 1 << 24, "AES-GCM is safe for no more");
+        assert!(pair.ours.sealed_max < 1 << 24, "AES-GCM's confidentiality limit");
         pair.ours.sealed_max = pair.ours.sealed + 2;
     }
     let records = newer.we_say(&[&three]).unwrap();

@@ -1,5 +1,6 @@
-//! Subscriptions differ: first what is nobody's goes to whoever has least, topics with the fewest subscribers first; then
-//! partitions move from who has most to who has least, topic by topic, until that helps no more.
+//! The `uniform` assignor for heterogeneous subscriptions. Unowned partitions go to the least loaded members,
+//! starting with the topics that leave the least choice. Then partitions move from the most to the least
+//! loaded member, topic by topic, until no move helps.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -8,7 +9,8 @@ use super::super::super::assignment::Assignment;
 use super::super::{Subscriber, TopicSize, places};
 use super::Kept;
 
-/// With subscriptions that overlap in many ways the last moves could take for ever. Each round about halves what is left.
+/// With heavily overlapping subscriptions the last moves could take very long. Each round roughly halves the
+/// imbalance.
 const ROUNDS_MAX: usize = 16;
 
 pub(super) fn assign(topics: &[TopicSize], subscribers: &[Subscriber<'_>]) -> Vec<Assignment> {
@@ -31,9 +33,10 @@ pub(super) fn assign(topics: &[TopicSize], subscribers: &[Subscriber<'_>]) -> Ve
 
 struct Mix<'a> {
     topics: &'a [TopicSize],
-    /// By topic: its subscribers, ascending, each with its partitions of the topic; what came last is given away first.
+    /// For each topic, its subscribers in ascending order with their partitions. The last partition added is
+    /// moved first.
     shares: Vec<Vec<(u32, Vec<i32>)>>,
-    /// How much each subscriber has, of all topics.
+    /// Each subscriber's partition count over all topics.
     loads: Vec<usize>,
 }
 
@@ -46,7 +49,7 @@ impl<'a> Mix<'a> {
         Self { topics, shares, loads: vec![0; subscribers.len()] }
     }
 
-    /// Topics with many partitions for each subscriber first: they leave the least choice.
+    /// Topics with the most partitions per subscriber come first, because they leave the least choice.
     fn order(&self) -> Vec<usize> {
         let wanted = |place: &usize| !self.shares[*place].is_empty();
         let mut order: Vec<usize> = (0..self.topics.len()).filter(wanted).collect();
@@ -71,12 +74,12 @@ impl<'a> Mix<'a> {
     fn take(&mut self, place: usize, subscriber: u32) -> i32 {
         let at = self.share_of(place, subscriber);
         self.loads[subscriber as usize] -= 1;
-        self.shares[place][at].1.pop().expect("who is asked has some")
+        self.shares[place][at].1.pop().expect("the subscriber has a partition of the topic")
     }
 
     fn share_of(&self, place: usize, subscriber: u32) -> usize {
         let found = self.shares[place].binary_search_by_key(&subscriber, |(at, _)| *at);
-        found.expect("nobody has partitions of a topic that it is not subscribed to")
+        found.expect("only subscribers have partitions of a topic")
     }
 
     fn hand_out(&mut self, place: usize, free: &[i32]) {
@@ -89,7 +92,7 @@ impl<'a> Mix<'a> {
     }
 
     fn balance(&mut self, order: &[usize]) {
-        // A whole round without a move, counted from the last topic that moved anything, is the end.
+        // Stop after a full round without a move, counted from the last topic that moved.
         let mut still = 0;
         for &place in order.iter().cycle().take(order.len() * ROUNDS_MAX) {
             let moved = self.balance_topic(place);
@@ -100,7 +103,7 @@ impl<'a> Mix<'a> {
         }
     }
 
-    /// True if anything moved.
+    /// Returns true if a partition moved.
     fn balance_topic(&mut self, place: usize) -> bool {
         let mut takers = self.by_load(place, |_| true);
         let mut givers = self.by_load(place, |partitions| !partitions.is_empty());
